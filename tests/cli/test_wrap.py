@@ -2,13 +2,14 @@
 
 import io
 import re
+import shutil
 
 import pytest
 
 from tests.cli.conftest import Run
 from tests.cli.test_terminal import Terminal
 from tests.dbus.fake_cluster import FakeCluster
-from vastskyd.cli.wrap import room_on, wrapped
+from vastskyd.cli.wrap import room_on, terminal_size, wrapped
 from vastskyd.model.errors import ConflictError
 
 SAID = (
@@ -79,3 +80,15 @@ def test_wrong_usage_on_a_terminal() -> None:
     with Terminal("volume", "create", "data", "10Q", more={"COLUMNS": "60"}) as terminal:
         assert terminal.finish() == 2
     assert max(map(len, terminal.said.splitlines())) <= 60
+
+
+@pytest.mark.parametrize("lines", ["", "7"])
+@pytest.mark.parametrize("columns", [None, "", "0", "-5", "12", " 12", "1_2", "x", "9" * 5000])
+def test_the_terminal_is_as_large_as_shutil_says(
+    columns: str | None, lines: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("LINES", lines)
+    monkeypatch.delenv("COLUMNS", raising=False)
+    if columns is not None:
+        monkeypatch.setenv("COLUMNS", columns)
+    assert terminal_size() == shutil.get_terminal_size()

@@ -3,49 +3,32 @@
 import io
 import os
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from importlib import import_module
+from collections.abc import Callable
 from typing import Any
 
 import click
 
 from vastskyd.cli import exit_codes
+from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.other_words import Group
 from vastskyd.cli.output import say
 from vastskyd.cli.signals import tidy_up_on_sigterm
 from vastskyd.model.errors import VastskyError
 
-_MODULES = {
-    "status": "status",
-    "top": "top",
-    "node": "node",
-    "disk": "disk",
-    "volume": "volume",
-    "job": "job",
-    "events": "events",
-    "config": "config",
-    "cluster": "cluster",
-    "join": "cluster",
-}
-
-
-class _Commands(Mapping[str, click.Command]):
-    """The commands by name. Their modules are loaded when they are first needed, since together
-    they are slow to load."""
-
-    def __getitem__(self, name: str) -> click.Command:
-        module = import_module(f"vastskyd.cli.{_MODULES[name]}")
-        command: click.Command = getattr(module, name)
-        return command
-
-    def __contains__(self, name: object) -> bool:
-        return name in _MODULES
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(_MODULES)
-
-    def __len__(self) -> int:
-        return len(_MODULES)
+_COMMANDS = LazyCommands(
+    {
+        "status": "status:status",
+        "top": "top:top",
+        "node": "node:node",
+        "disk": "disk:disk",
+        "volume": "volume:volume",
+        "job": "job:job",
+        "events": "events:events",
+        "config": "config:config",
+        "cluster": "cluster:cluster",
+        "join": "cluster:join",
+    }
+)
 
 
 class Program(Group):
@@ -107,7 +90,7 @@ def _open_streams() -> None:
 
 @click.group(
     cls=Program,
-    commands=_Commands(),
+    commands=_COMMANDS,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     epilog=exit_codes.HELP,
 )

@@ -1,7 +1,6 @@
 """Accepts synonyms of commands, such as `rm` for `delete`, and suggests a command after a typo."""
 
 from collections.abc import Callable
-from difflib import get_close_matches
 
 import click
 
@@ -78,6 +77,8 @@ class Group(click.Group):
             formatter.write_dl(rows)
 
     def _suggestion(self, ctx: click.Context, word: str) -> str:
+        from difflib import get_close_matches  # noqa: PLC0415 - slow to load
+
         root = ctx.find_root()
         absent = _ABSENT.get(self.name or "", {}).get(word)
         similar = [f"{ctx.command_path} {each}" for each in get_close_matches(word, self.commands)]

@@ -4,7 +4,6 @@ On a narrow terminal the columns with the highest `spare` are left out, and long
 the lines below. rich can print tables too, but loading it takes longer than most commands.
 """
 
-import shutil
 from collections.abc import Sequence
 from itertools import zip_longest
 
@@ -12,7 +11,7 @@ import click
 import msgspec
 
 from vastskyd.cli.output import cell, has_screen, heading
-from vastskyd.cli.wrap import fold, pad, width
+from vastskyd.cli.wrap import fold, pad, terminal_size, width
 
 _GAP = 2  # blanks between columns
 _NARROWEST = 8
@@ -31,7 +30,7 @@ class Column(msgspec.Struct, frozen=True):
 
 def print_table(columns: Sequence[Column], rows: Sequence[Row]) -> None:
     """Prints the titles also if there are no rows: scripts skip the first line."""
-    room = shutil.get_terminal_size().columns if has_screen() else None
+    room = terminal_size().columns if has_screen() else None
     filled = [tuple(each or "-" for each in row) for row in rows]
     for lines in lay_out(columns, filled, room):
         for line in lines:

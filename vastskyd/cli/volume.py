@@ -4,20 +4,16 @@ from typing import TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.changes import changes
-from vastskyd.cli.clone import clone
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.copies import export, import_
-from vastskyd.cli.delete import delete
-from vastskyd.cli.grow import grow
 from vastskyd.cli.job_wait import (
     check_request,
     run_in_sequence,
     start_job,
     start_jobs,
 )
-from vastskyd.cli.local_attach import ask_volume, leave, take, this_head
+from vastskyd.cli.lazy_commands import LazyCommands
+from vastskyd.cli.local_attach import ask_volume, this_head
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
@@ -30,9 +26,6 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.other_words import group
 from vastskyd.cli.output import paint, print_json, require_terminal
-from vastskyd.cli.rename import rename
-from vastskyd.cli.serve import serve
-from vastskyd.cli.snapshot import rollback, snapshot
 from vastskyd.cli.table import Column, print_table
 from vastskyd.cli.volume_args import (
     any_name_argument,
@@ -43,7 +36,6 @@ from vastskyd.cli.volume_args import (
     split_name,
     standby_option,
 )
-from vastskyd.cli.volume_set import set_
 from vastskyd.cli.volume_view import health, show_placement, show_snapshot, show_volume
 from vastskyd.cli.watch import print_answer, watch_option
 from vastskyd.model import requests, views
@@ -78,6 +70,25 @@ _COLUMNS = (
 @group
 def volume() -> None:
     """Create, attach, check and delete volumes."""
+
+
+volume.commands = LazyCommands(
+    {
+        "take": "local_attach:take",
+        "leave": "local_attach:leave",
+        "serve": "serve:serve",
+        "grow": "grow:grow",
+        "rename": "rename:rename",
+        "delete": "delete:delete",
+        "snapshot": "snapshot:snapshot",
+        "clone": "clone:clone",
+        "rollback": "snapshot:rollback",
+        "changes": "changes:changes",
+        "export": "copies:export",
+        "import": "copies:import_",
+        "set": "volume_set:set_",
+    }
+)
 
 
 @volume.command("list")
@@ -385,18 +396,3 @@ def _detach_request(name: str) -> requests.ChangeRequest:
     if kept:
         return requests.DetachSnapshot(volume=of, snapshot=kept)
     return requests.DetachVolume(volume=name)
-
-
-volume.add_command(take)
-volume.add_command(leave)
-volume.add_command(serve)
-volume.add_command(grow)
-volume.add_command(rename)
-volume.add_command(delete)
-volume.add_command(snapshot)
-volume.add_command(clone)
-volume.add_command(rollback)
-volume.add_command(changes)
-volume.add_command(export)
-volume.add_command(import_)
-volume.add_command(set_)

@@ -1,7 +1,6 @@
 """Prints the answer to a request: once, or with --watch every two seconds."""
 
 import io
-import shutil
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -11,7 +10,7 @@ from typing import TypeVar
 import click
 
 from vastskyd.cli.output import format_time, has_screen, plain, print_json, say
-from vastskyd.cli.wrap import width
+from vastskyd.cli.wrap import terminal_size, width
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.record import Record
 
@@ -86,7 +85,7 @@ def _drawn(show: Print[A]) -> Print[A]:
 
 def _draw(lines: Sequence[str]) -> None:
     """Overwrites the screen in a single write, so that it does not flicker."""
-    size = shutil.get_terminal_size()
+    size = terminal_size()
     title = f"{format_time(time.time())}  repeated every {INTERVAL_S:g} s, until Ctrl-C"
     page = fit([title, "", *lines], size.columns, size.lines - 1)
     sys.stdout.write("\x1b[H" + "".join(f"{line}\x1b[K\n" for line in page) + "\x1b[J")

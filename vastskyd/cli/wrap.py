@@ -2,8 +2,10 @@
 
 import os
 import re
-import shutil
+import sys
 import unicodedata
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import TextIO
 
 import click
@@ -11,6 +13,7 @@ import click
 # A word with the blanks before it. A command in backticks, or in click's quotes, is one word.
 _WORD = re.compile(r" *(?:`[^`]*`|'vastsky\w+ [^']*'|[^ ])+")
 _HANG = 2  # how far continued lines are indented
+_USUAL = (80, 24)  # columns and lines
 
 
 def room_on(stream: TextIO) -> int | None:
@@ -21,7 +24,23 @@ def room_on(stream: TextIO) -> int | None:
         columns = int(os.environ.get("COLUMNS", "0"))
         return max(columns, 0) or os.get_terminal_size(stream.fileno()).columns or None
     except (OSError, ValueError):  # text that `watch` collects and draws later
-        return shutil.get_terminal_size().columns
+        return terminal_size().columns
+
+
+def terminal_size() -> os.terminal_size:
+    """Returns the same as shutil's function. That module is slow to load: it can compress files."""
+    found: Sequence[int] = (0, 0)
+    with suppress(AttributeError, OSError, ValueError):  # closed, or no terminal
+        found = os.get_terminal_size(sys.__stdout__.fileno())  # type: ignore[union-attr]
+    columns = _wanted("COLUMNS") or found[0] or _USUAL[0]
+    return os.terminal_size((columns, _wanted("LINES") or found[1] or _USUAL[1]))
+
+
+def _wanted(name: str) -> int:
+    try:
+        return max(0, int(os.environ.get(name, "")))
+    except ValueError:
+        return 0
 
 
 def wrapped(text: str, room: int | None, hang: int | None = None) -> str:

@@ -4,7 +4,6 @@ import os
 import socket
 import struct
 import time
-from urllib.parse import unquote
 
 from vastskyd.dbus.messages import AuthExternal, Message, MessageType, Unmarshaller
 
@@ -91,9 +90,9 @@ def _connect(addresses: str, deadline_s: float) -> socket.socket:
     for address in addresses.split(";"):
         transport, _, text = address.partition(":")
         options = dict(each.partition("=")[::2] for each in text.split(","))
-        path = unquote(options.get("path", ""))
+        path = _unescaped(options.get("path", ""))
         if not path and "abstract" in options:
-            path = "\0" + unquote(options["abstract"])
+            path = "\0" + _unescaped(options["abstract"])
         if transport != "unix" or not path:
             continue
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -109,3 +108,11 @@ def _connect(addresses: str, deadline_s: float) -> socket.socket:
         else:
             return connection
     raise failed
+
+
+def _unescaped(value: str) -> str:
+    if "%" not in value:
+        return value
+    from urllib.parse import unquote  # noqa: PLC0415 - slow to load, and hardly ever needed
+
+    return unquote(value)
