@@ -1,6 +1,7 @@
 """Starts export servers as child processes, as the shipped systemd unit says."""
 
 import asyncio
+import os
 import shlex
 import shutil
 from pathlib import Path
@@ -45,7 +46,10 @@ class ChildSystemd:
         arguments = [
             a.replace("%t", str(self.run_directory)).replace("%i", instance) for a in arguments
         ]
-        self.processes[unit] = await asyncio.create_subprocess_exec(*self._binary, *arguments)
+        given = dict(line.split("=", 1) for line in _settings("Environment"))
+        self.processes[unit] = await asyncio.create_subprocess_exec(
+            *self._binary, *arguments, env=os.environ | given
+        )
 
     async def stop(self, unit: str, *, kill: bool = False) -> None:
         process = self.processes.pop(unit, None)
