@@ -48,3 +48,20 @@ def test_a_status_is_decoded() -> None:
         Target(0, 8, "linear", "8:0 0"),
         Target(8, 8, "error", ""),
     )
+
+
+def test_a_list_of_devices_is_decoded() -> None:
+    """As drivers/md/dm-ioctl.c lays it out: after the name there is the number of the last event,
+    and further versions may add more."""
+    one = struct.pack("=QI", (253 << 8) | 7, 40) + b"vastsky-leg\0" + bytes(16)
+    two = struct.pack("=QI", (253 << 8) | (1 << 20) | 2, 0) + b"other\0"
+    message = ioctl.encode("", content=one + two)
+    assert tuple(ioctl.decode_list(bytes(message))) == (("vastsky-leg", 7), ("other", 258))
+    empty = ioctl.encode("", content=struct.pack("=QI", 0, 0))
+    assert tuple(ioctl.decode_list(bytes(empty))) == ()
+
+
+@given(st.binary(max_size=2000))
+def test_any_list_of_devices_ends(content: bytes) -> None:
+    message = ioctl.encode("", content=content)
+    assert len(tuple(ioctl.decode_list(bytes(message)))) <= len(message)

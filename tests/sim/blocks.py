@@ -131,13 +131,16 @@ class KernelState:
         self.links: dict[str, str] = {}
         self.pulled: list[Block] = []
         self.changes = 0
+        self.disk_changes = 0
         self.changed = Signal()
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._late: dict[asyncio.Task[Any], tuple[str, str]] = {}
         self._context = context_of(host)
 
-    def notify(self) -> None:
+    def notify(self, *, disks: bool = False) -> None:
+        """Tells of a change: of this host's disks, or of devices that vastskyd makes."""
         self.changes += 1
+        self.disk_changes += disks
         self.changed.fire()
 
     def find(self, path: str) -> Block:

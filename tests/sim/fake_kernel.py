@@ -104,7 +104,7 @@ class FakeHost:
                 self.kernel.pulled.append(block)
                 self.kernel.blocks.pop(block.name)
                 self.kernel.links.pop(block.stable_path, None)
-        self.kernel.notify()
+        self.kernel.notify(disks=True)
         return media
 
     def insert(self, media: FakeMedia, *, told: bool = True) -> None:
@@ -114,7 +114,7 @@ class FakeHost:
             return
         block = _plug(self.kernel, media)
         if told:
-            self.kernel.notify()
+            self.kernel.notify(disks=True)
             self.kernel.spawn(_name(self.kernel, block))
         else:
             self.kernel.links[block.stable_path] = block.name
@@ -196,7 +196,7 @@ async def _name(kernel: KernelState, block: DiskBlock) -> None:
     await asyncio.sleep(UDEV_S)
     if kernel.blocks.get(block.name) is block:
         kernel.links[block.stable_path] = block.name
-        kernel.notify()
+        kernel.notify(disks=True)
 
 
 def _plug(kernel: KernelState, media: FakeMedia) -> DiskBlock:
@@ -216,6 +216,7 @@ class FakeKernel:
         self._state = host.kernel
         self._door = door
         self._seen = self._state.changes
+        self._seen_disks = self._state.disk_changes
         self.disks = FakeDisks(host.kernel, door)
         self.smart = FakeSmart(host.kernel, door)
         self.exports = FakeExports(host, door)
@@ -249,3 +250,9 @@ class FakeKernel:
         told = self._seen != self._state.changes
         self._seen = self._state.changes
         return told
+
+    def disks_changed(self) -> bool:
+        self._door.check()
+        changed = self._seen_disks != self._state.disk_changes
+        self._seen_disks = self._state.disk_changes
+        return changed

@@ -214,7 +214,7 @@ def test_a_disk_pulled_under_writes_is_missing_and_not_failed(seed: int) -> None
         writing(cluster, "n2")
         await asyncio.sleep(2)
         host = cluster.world.hosts["n2"]
-        host.kernel.notify()  # disks were looked at just now, and are not so soon again
+        host.kernel.notify(disks=True)  # disks were looked at just now, and are not so soon again
         await asyncio.sleep(seed / 10)
         media = host.pull("n2-0")
         await asyncio.sleep(10)

@@ -13,8 +13,9 @@ from vastskyd.model.units import MIB
 COPIES = 2
 
 
-def test_an_attach_asks_the_export_servers_only_so_often(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each question is a connection to a server, which takes both sides a while."""
+def test_an_attach_asks_only_so_often(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each question to an export server is a connection, which takes both sides a while. A scan of
+    the disks takes long, too, and an attach changes none."""
     asked: Counter[str] = Counter()
     step = Door.step
 
@@ -32,3 +33,4 @@ def test_an_attach_asks_the_export_servers_only_so_often(monkeypatch: pytest.Mon
     assert asked["exports.add"] == COPIES
     assert asked["exports.ensure_server"] == COPIES
     assert asked["exports.exports"] <= 10 * COPIES
+    assert asked["disks.list"] == 0

@@ -12,10 +12,13 @@ from tests.sim.by_hand import HEAD, Stack
 from tests.sim.fake_dm import DmBlock
 from tests.sim.fake_kernel import FakeHost
 from tests.sim.world import World
+from vastskyd.head.observer import observe
+from vastskyd.head.planning.observed import kernel_name
 from vastskyd.head.service import HeadRole
 from vastskyd.model.desired_state import HeadDesiredState
-from vastskyd.model.device_names import is_wreck
+from vastskyd.model.device_names import LegName, is_wreck
 from vastskyd.model.errors import NotFoundError
+from vastskyd.ports.devicemapper import MultipathStatus
 
 NOBODYS = HeadDesiredState()
 LEG_TIMEOUT_S = 3.0
@@ -114,5 +117,30 @@ def test_a_fenced_volume_in_use_is_broken_off_and_its_name_is_free() -> None:
         volume.close("opened by tail (pid 9)")
         await head.fenced(3)
         assert head.names() == []
+
+    sim(body)
+
+
+def test_a_connection_that_dies_during_a_look_is_not_shown_alive() -> None:
+    """It would seem that its server answers with errors, and the second time the leg is lost."""
+
+    async def body(head: Head) -> None:
+        stack, dm = head.stack, head.stack.head.kernel.dm
+        status = dm.leg_status
+
+        async def late_status(name: LegName) -> MultipathStatus:
+            if not cut:
+                for number in stack.numbers():
+                    stack.world.network.cut_data("head", f"store{number}", 0)
+                cut.append(await stack.write(1, 11))
+            return await status(name)
+
+        cut: list[None] = []
+        dm.leg_status = late_status
+        observed = await observe(stack.head.kernel)
+        alive = {kernel_name(path.device) for path in observed.paths if path.alive}
+        failed = {name for leg in observed.legs.values() for name in leg.failed}
+        assert failed
+        assert not failed & alive
 
     sim(body)

@@ -47,7 +47,7 @@ def test_a_call_that_ends_oddly_ends_no_loop(host: str, point: str) -> None:
         await attached(cluster)
         life = cluster.world.daemons[host]
         cluster.world.plan = plan = OddFor(host, point)
-        cluster.world.hosts[host].kernel.notify()
+        cluster.world.hosts[host].kernel.notify(disks=True)
         said: tuple[str, ...] = ()
         for _ in range(60):
             await asyncio.sleep(1)
@@ -169,7 +169,7 @@ def test_disks_that_cannot_be_listed_are_not_missing() -> None:
         await attached(cluster)
         before = {disk.id: disk.state for disk in cluster.state().disks.values()}
         cluster.world.plan = plan = OddFor("s1", "disks.list")
-        cluster.world.hosts["s1"].kernel.notify()
+        cluster.world.hosts["s1"].kernel.notify(disks=True)
         await asyncio.sleep(60)
         cluster.world.kill_daemon("s1")
         await asyncio.sleep(600)

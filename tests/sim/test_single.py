@@ -532,7 +532,7 @@ def test_a_loop_device_that_changed_hands_is_not_written_to() -> None:
         for block in host.kernel.blocks.values():
             if isinstance(block, DiskBlock) and block.media is media:
                 block.media = other
-        host.kernel.notify()
+        host.kernel.notify(disks=True)
         await asyncio.sleep(5)
         with pytest.raises(NoSpaceError):
             await cluster.create(copies=4)

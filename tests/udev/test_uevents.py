@@ -5,6 +5,8 @@ import sys
 
 import pytest
 
+from vastskyd.udev.uevents import concerns_disks
+
 _PROGRAM = """
 import select, socket
 from vastskyd.udev.uevents import Uevents
@@ -80,3 +82,26 @@ assert 0 < calls < 10
 
 def test_the_buffer_needs_no_rights() -> None:
     in_namespace("uevents = Uevents()\nassert uevents.take() is False\n", rights=False)
+
+
+KERNEL = "add@/devices/virtual/block/x\0ACTION=add\0SUBSYSTEM=block\0"
+UDEV = "libudev\0\xfe\xed\xca\xfeACTION=add\0SUBSYSTEM=block\0"
+
+
+@pytest.mark.parametrize(
+    ("event", "concerns"),
+    [
+        (KERNEL + "DEVNAME=sdb\0", True),
+        (UDEV + "DEVNAME=/dev/nvme0n1\0", True),
+        (UDEV + "DEVNAME=/dev/sdb\0VASTSKY_MEMBER=1\0", True),
+        (KERNEL + "DEVNAME=dm-3\0", False),  # udev's event follows
+        (UDEV + "DEVNAME=/dev/dm-3\0DM_UUID=LVM-0123\0", True),  # it may be on a disk
+        (UDEV + "DEVNAME=/dev/dm-3\0DM_UUID=VASTSKY-VOLUME-0123-1\0", False),
+        (UDEV + "DEVNAME=/dev/md127\0MD_LEVEL=raid1\0", True),
+        (UDEV + "DEVNAME=/dev/md1024\0VASTSKY_INTERNAL=1\0", False),
+        (UDEV + "DEVNAME=/dev/nbd3\0", False),
+        (KERNEL + "DEVNAME=nbd3\0", False),
+    ],
+)
+def test_which_events_concern_disks(event: str, concerns: bool) -> None:
+    assert concerns_disks(event.encode("latin-1")) is concerns

@@ -81,7 +81,6 @@ async def observe(kernel: Kernel) -> ObservedDevices:
 
 async def _read(kernel: Kernel) -> _Shown:
     devices = await kernel.dm.devices()
-    paths = await kernel.initiator.paths()
     legs: dict[str, MultipathStatus] = {}
     mirrors: dict[MirrorName, MirrorStatus] = {}
     copies: dict[ChangeName, CopyStatus] = {}
@@ -97,7 +96,11 @@ async def _read(kernel: Kernel) -> _Shown:
                 copies[change] = await kernel.dm.copy_status(change)
             elif (pool := PoolName.parse(device.uuid)) is not None and pool not in pools:
                 pools[pool] = await _pool_status(kernel, pool, devices)
-    return _Shown(devices, paths, legs, mirrors, copies, await kernel.md.arrays(), pools)
+    arrays = await kernel.md.arrays()
+    # Last: a path that failed because its connection died must not be shown alive. Its server would
+    # seem to answer with I/O errors.
+    paths = await kernel.initiator.paths()
+    return _Shown(devices, paths, legs, mirrors, copies, arrays, pools)
 
 
 async def _pool_status(kernel: Kernel, name: PoolName, devices: tuple[DmDevice, ...]) -> PoolStatus:

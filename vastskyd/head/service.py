@@ -127,8 +127,8 @@ class HeadRole:
     def problems(self) -> dict[str, str]:
         return {"volumes are not served by iSCSI": "; ".join(self._server.problems)}
 
-    def devices_changed(self) -> None:
-        """Does nothing: each pass looks at all devices."""
+    def disks_changed(self) -> None:
+        """Does nothing: a head uses what the manager tells it."""
 
     @property
     def busy(self) -> bool:

@@ -46,7 +46,7 @@ def write_attribute(path: Path, value: str) -> None:
         os.close(fd)
 
 
-def names(directory: Path) -> tuple[str, ...]:
+def names(directory: Path | str) -> tuple[str, ...]:
     """Returns the sorted names in a directory. The directory may be missing. Raises DeviceError
     like `attribute`."""
     try:
@@ -56,8 +56,8 @@ def names(directory: Path) -> tuple[str, ...]:
         return ()
 
 
-def size_bytes(device_directory: Path) -> int:
-    return int(attribute(device_directory / "size") or 0) * SECTOR_BYTES
+def size_bytes(device_directory: Path | str) -> int:
+    return int(attribute(f"{device_directory}/size") or 0) * SECTOR_BYTES
 
 
 def whole(device_directory: Path) -> Path:

@@ -190,8 +190,10 @@ class NodeAgent:
                 async with self._watchdog.turn("kernel events"):
                     if not await self._kernel.wait_change(_IDLE_TICK_S):
                         continue
+                    disks = self._kernel.disks_changed()
                     for name, service in self._services.items():
-                        service.devices_changed()
+                        if disks:
+                            service.disks_changed()
                         self.wake(name)
                     # Kernel events come in bursts: one look serves them all.
                     await self._clock.sleep(_EVENT_PAUSE_S)

@@ -54,5 +54,8 @@ class HostKernel:
     async def wait_change(self, timeout_s: float) -> bool:
         return await self._events.wait(timeout_s)
 
+    def disks_changed(self) -> bool:
+        return self._events.disks_changed()
+
     def close(self) -> None:
         self._events.close()

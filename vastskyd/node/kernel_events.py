@@ -52,6 +52,13 @@ class KernelEvents:
             raise error
         return True
 
+    def disks_changed(self) -> bool:
+        """Returns whether a disk may have changed since the last call."""
+        if self._uevents is None:
+            return True
+        changed, self._uevents.disks_changed = self._uevents.disks_changed, False
+        return changed
+
     def close(self) -> None:
         if self._epoll is None:
             return

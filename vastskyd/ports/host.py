@@ -34,6 +34,10 @@ class Kernel(Protocol):
         sysfs or a block uevent. Returns False after `timeout_s` without one. Changes since the last
         call count as well."""
 
+    def disks_changed(self) -> bool:
+        """Returns whether, since the last call, a disk has come, gone or changed, or another
+        program may have taken one into use."""
+
 
 class Addresses(Protocol):
     """Reads the IP addresses of this host from the kernel. That may block, so event loops must not

@@ -22,8 +22,8 @@ class Service(Protocol):
     def rest_s(self, most_s: float) -> float:
         """Returns how long `converge` is not needed if nothing changes, at most `most_s`."""
 
-    def devices_changed(self) -> None:
-        """Is called when the kernel reports that devices have changed."""
+    def disks_changed(self) -> None:
+        """Is called when the kernel reports that this host's disks may have changed."""
 
     async def introduce(self, inventory: HostInventory) -> HostInventory:
         """Adds what the host has to its inventory, for a manager whose database is lost."""

@@ -112,8 +112,8 @@ class StorageRole:
             "volumes are not served by iSCSI": "; ".join(self._cached.values()),
         }
 
-    def devices_changed(self) -> None:
-        """Has the next pass scan the disks, because a block device came or went."""
+    def disks_changed(self) -> None:
+        """Has the next pass scan the disks."""
         self._scan_due = True
 
     def set_smart_interval(self, interval_s: float) -> None:

@@ -281,8 +281,10 @@ def _kernel_names() -> tuple[str, ...]:
     path to an NVMe disk: they cannot be opened (Documentation/ABI/stable/sysfs-block)."""
     found: list[str] = []
     for name in sorted(os.listdir(sysfs.BLOCK)):
+        if name.startswith(_NOT_DISKS):
+            continue
         directory = sysfs.BLOCK / name
-        if name.startswith(_NOT_DISKS) or sysfs.attribute(directory / "hidden") == "1":
+        if sysfs.attribute(directory / "hidden") == "1":
             continue
         if _is_leg(directory / "device"):
             continue

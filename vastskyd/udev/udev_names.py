@@ -87,9 +87,9 @@ def udev_properties(kernel_name: str) -> UdevProperties:
 def _entry(kernel_name: str) -> _Entry:
     """Returns the device's entry. It is read again only when udev has written a new file for it,
     which happens with each of the device's events."""
-    number = sysfs.attribute(_CLASS / kernel_name / "dev")
+    number = sysfs.attribute(f"{_CLASS}/{kernel_name}/dev")
     try:
-        status = os.stat(_DATABASE / f"b{number}")
+        status = os.stat(f"{_DATABASE}/b{number}")
     except OSError:  # udev has nothing to say about the device, or has not seen it yet
         _read_entries.pop(kernel_name, None)
         return _Entry()

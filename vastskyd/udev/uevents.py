@@ -2,6 +2,7 @@
 
 import errno
 import logging
+import re
 import socket
 
 log = logging.getLogger(__name__)
@@ -15,9 +16,20 @@ _DATAGRAM_BYTES = 65536
 # A limit, so that a flood of events does not block the event loop.
 _DATAGRAMS_AT_ONCE = 1024
 
+_BLOCK = b"SUBSYSTEM=block\0"
+_NBD = re.compile(rb"\0DEVNAME=(/dev/)?nbd")
+_ON_OTHERS = re.compile(rb"\0DEVNAME=(/dev/)?(dm-|md)")
+# As udev's rules mark vastskyd's own devices.
+_OURS = re.compile(rb"\0(VASTSKY_INTERNAL=1\0|DM_UUID=VASTSKY-)")
+_FROM_UDEV = b"libudev\0"
+
 
 class Uevents:
     """A netlink socket, which becomes readable when there are events."""
+
+    disks_changed = True
+    """Becomes True when a disk may have come, gone, changed, or been taken into use. It begins as
+    True, since nothing is known of earlier events."""
 
     def __init__(self, buffer_bytes: int = _BUFFER_BYTES) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_KOBJECT_UEVENT)
@@ -32,8 +44,8 @@ class Uevents:
         return self._socket.fileno()
 
     def take(self) -> bool:
-        """Reads the waiting events. Returns whether block devices have to be scanned: an event was
-        about one, or events were lost."""
+        """Reads the waiting events. Returns whether block devices have to be looked at: an event
+        was about one, or events were lost."""
         changed = False
         for _ in range(_DATAGRAMS_AT_ONCE):
             try:
@@ -44,10 +56,27 @@ class Uevents:
                 if error.errno != errno.ENOBUFS:
                     raise
                 log.warning("some uevents were lost; all block devices are scanned again")
-                changed = True
+                changed = self.disks_changed = True
             else:
-                changed = changed or b"SUBSYSTEM=block\0" in datagram
+                if _BLOCK in datagram:
+                    changed = True
+                    self.disks_changed = self.disks_changed or concerns_disks(datagram)
         return changed
 
     def close(self) -> None:
         self._socket.close()
+
+
+def concerns_disks(event: bytes) -> bool:
+    """Returns whether a block device's event can change what is known of this host's disks. Events
+    of vastskyd's own devices cannot. It makes and removes several for each volume, and a scan of
+    the disks takes long.
+
+    Another program's device may have taken a disk into use. The kernel's event does not say whose
+    the device is, but udev's does, which follows it.
+    """
+    if _NBD.search(event):
+        return False
+    if not _ON_OTHERS.search(event):
+        return True
+    return event.startswith(_FROM_UDEV) and not _OURS.search(event)

@@ -42,16 +42,27 @@ def created(name: str, uuid: str) -> ioctl.Answer:
 def own(name: str, uuid: str) -> ioctl.Answer:
     """Returns the device's state. Raises ConflictError if another epoch's attachment has the name,
     and ExistsError if another program's device has it."""
-    answer = ioctl.call(Command.DEV_STATUS, name)
-    if answer.uuid != uuid:
-        raise taken(name, answer.uuid, uuid)
-    return answer
+    return _checked(ioctl.call(Command.DEV_STATUS, name), name, uuid)
 
 
 def read(name: str) -> tuple[Target, ...]:
-    """Returns the device's table or status. It asks for no flush, which would wait for I/O."""
-    flags = Flag.STATUS_TABLE | Flag.NOFLUSH
-    return ioctl.call(Command.TABLE_STATUS, name, flags=flags).targets
+    """Returns the device's table. It asks for no flush, which would wait for I/O."""
+    return _table(name).targets
+
+
+def read_own(name: str, uuid: str) -> tuple[Target, ...]:
+    """Returns the device's table like `read`, and raises the same errors as `own`."""
+    return _checked(_table(name), name, uuid).targets
+
+
+def _table(name: str) -> ioctl.Answer:
+    return ioctl.call(Command.TABLE_STATUS, name, flags=Flag.STATUS_TABLE | Flag.NOFLUSH)
+
+
+def _checked(answer: ioctl.Answer, name: str, uuid: str) -> ioctl.Answer:
+    if answer.uuid != uuid:
+        raise taken(name, answer.uuid, uuid)
+    return answer
 
 
 def swap(name: str, table: tuple[Target, ...], udev: UdevFlag, mode: Flag = Flag.NONE) -> None:

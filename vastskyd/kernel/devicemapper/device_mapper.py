@@ -43,6 +43,9 @@ KILL_TIMEOUT_S = 30.0
 UMOUNT_TIMEOUT_S = 20.0
 _STAT_WRITTEN = 6  # sectors written: Documentation/block/stat.rst
 
+# There is no control node, or no module for it.
+_NO_DEVICE_MAPPER = (errno.ENOENT, errno.ENODEV)
+
 
 class LinuxDeviceMapper:
     def __init__(self, calls: Calls) -> None:
@@ -211,8 +214,7 @@ def _ensure_leg(name: LegName, paths: tuple[str, ...], size_bytes: int) -> str:
 
 
 def _leg_status(name: LegName) -> MultipathStatus:
-    active_table.own(name.dm_name(), name.dm_uuid())
-    table = tables.read_leg(active_table.read(name.dm_name()))
+    table = tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid()))
     return MultipathStatus(
         paths=tuple((sysfs.number_name(number), state) for number, state in _conditions(name)),
         queues_io=table is not None and table.queues_io,
@@ -226,8 +228,7 @@ def _conditions(name: LegName) -> tuple[tuple[str, PathCondition], ...]:
 
 
 def _release_leg(name: LegName) -> None:
-    active_table.own(name.dm_name(), name.dm_uuid())
-    if tables.read_leg(active_table.read(name.dm_name())) is not None:
+    if tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid())) is not None:
         _release(name.dm_name())
 
 
@@ -295,19 +296,24 @@ def _remove(name: str) -> None:
 
 
 def _devices() -> tuple[DmDevice, ...]:
-    found = (_device(name) for name in sysfs.names(sysfs.BLOCK) if name.startswith("dm-"))
-    return tuple(device for device in found if device is not None)
+    """Called several times for each step of a volume, so it asks the kernel as little as it can."""
+    try:
+        listed = ioctl.list_devices(UUID_PREFIX)
+    except OSError as error:
+        if error.errno in _NO_DEVICE_MAPPER:
+            return ()
+        raise
+    found = (_device(name, minor) for name, minor in listed)
+    ours = (device for device in found if device is not None)
+    return tuple(sorted(ours, key=lambda device: device.device))
 
 
-def _device(kernel_name: str) -> DmDevice | None:
-    """Returns the device's description, None if it is not vastskyd's or has just been removed."""
-    directory = sysfs.BLOCK / kernel_name
-    uuid = sysfs.attribute(directory / "dm" / "uuid")
-    name = sysfs.attribute(directory / "dm" / "name")
-    if not uuid or not name or not uuid.startswith(UUID_PREFIX):
-        return None
+def _device(name: str, minor: int) -> DmDevice | None:
+    """Returns the device's description, None if it is not vastskyd's or has just been removed.
+    `minor` is the number that it had before; another device may have got its name."""
     try:
         answer = ioctl.call(Command.DEV_STATUS, name)
+        uuid, minor = answer.uuid, answer.minor
         open_count, suspended = answer.open_count, bool(answer.flags & Flag.SUSPEND)
     except OSError as error:
         if error.errno == errno.ENXIO:
@@ -315,14 +321,19 @@ def _device(kernel_name: str) -> DmDevice | None:
         # A device that does not answer must not hide the others. sysfs knows nearly as much; count
         # the device as open.
         open_count = 1
-        suspended = sysfs.attribute(directory / "dm" / "suspended") == "1"
+        uuid = sysfs.attribute(f"{sysfs.BLOCK}/dm-{minor}/dm/uuid") or ""
+        suspended = sysfs.attribute(f"{sysfs.BLOCK}/dm-{minor}/dm/suspended") == "1"
+    if not uuid.startswith(UUID_PREFIX):
+        return None
+    kernel_name = f"dm-{minor}"
+    directory = f"{sysfs.BLOCK}/{kernel_name}"
     return DmDevice(
         name=name,
         uuid=uuid,
         device=f"/dev/{kernel_name}",
         size_bytes=sysfs.size_bytes(directory),
         open_count=open_count,
-        slaves=sysfs.names(directory / "slaves"),
+        slaves=sysfs.names(f"{directory}/slaves"),
         suspended=suspended,
         named=not links.has(name) or links.is_made(name, f"/dev/{kernel_name}"),
     )

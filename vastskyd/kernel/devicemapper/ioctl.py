@@ -7,7 +7,9 @@ kernel/call_client.py.
 import errno
 import os
 import struct
+from collections.abc import Iterator
 from enum import IntEnum, IntFlag
+from functools import cache
 
 import msgspec
 
@@ -20,11 +22,16 @@ _VERSION = (4, 0, 0)
 _HEADER = struct.Struct("=3I I I I i I I I Q 128s 129s 7s")
 _TARGET = struct.Struct("=Q Q i I 16s")
 _MESSAGE = struct.Struct("=Q")
+_LISTED = struct.Struct("=Q I")
+_NAME_BYTES = 128
 _ANSWER_BYTES = 16 * 1024
 _ANSWER_MAX_BYTES = 1024 * 1024
+# A device takes some 60 bytes, and a host may have 8,000 extents.
+_LIST_MAX_BYTES = 16 * 1024 * 1024
 
 
 class Command(IntEnum):
+    LIST_DEVICES = 2
     DEV_CREATE = 3
     DEV_REMOVE = 4
     DEV_RENAME = 5
@@ -211,39 +218,64 @@ def call(
     new_name: str = "",
 ) -> Answer:
     """Sends a message and returns the answer. Raises OSError with the kernel's error number: ENXIO
-    if there is no such device, EBUSY if it is in use or exists.
-
-    The control node is opened for each call, since all that it keeps is the number of the last
-    event.
-    """
+    if there is no such device, EBUSY if it is in use or exists."""
     content = encode_target_message(message) if message else encode_table(table)
     if new_name:
         content = new_name.encode() + b"\0"
     room = _ANSWER_BYTES
-    control = os.open(CONTROL, os.O_RDWR | os.O_CLOEXEC)
-    try:
-        while True:
-            buffer = encode(
-                name,
-                uuid=uuid,
-                flags=flags,
-                event_number=0 if udev is None else cookie(udev),
-                target_count=len(table),
-                content=content,
-                room_bytes=room,
-            )
-            ioctl(control, request_number(command), buffer)
-            # A query's answer carries its targets; other answers repeat what was sent.
-            answer = decode(
-                bytes(buffer) if command is Command.TABLE_STATUS else bytes(buffer[:512])
-            )
-            if not answer.flags & Flag.BUFFER_FULL:
-                return answer
-            room *= 4
-            if room > _ANSWER_MAX_BYTES:
-                raise OSError(errno.ENOSPC, f"the status of {name} is longer than any of ours")
-    finally:
-        os.close(control)
+    while True:
+        buffer = encode(
+            name,
+            uuid=uuid,
+            flags=flags,
+            event_number=0 if udev is None else cookie(udev),
+            target_count=len(table),
+            content=content,
+            room_bytes=room,
+        )
+        ioctl(_control(), request_number(command), buffer)
+        # A query's answer carries its targets; other answers repeat what was sent.
+        answer = decode(bytes(buffer) if command is Command.TABLE_STATUS else bytes(buffer[:512]))
+        if not answer.flags & Flag.BUFFER_FULL:
+            return answer
+        room = _more_room(room, _ANSWER_MAX_BYTES, f"the status of {name}")
+
+
+def list_devices(uuid_prefix: str) -> tuple[tuple[str, int], ...]:
+    """Returns the name and the minor number of each device. Older kernels ignore the prefix, and
+    list devices with other UUIDs as well."""
+    room = _ANSWER_BYTES
+    while True:
+        buffer = encode("", uuid=uuid_prefix, room_bytes=room)
+        ioctl(_control(), request_number(Command.LIST_DEVICES), buffer)
+        if not decode(bytes(buffer[:512])).flags & Flag.BUFFER_FULL:
+            return tuple(decode_list(bytes(buffer)))
+        room = _more_room(room, _LIST_MAX_BYTES, "the list of devices")
+
+
+def decode_list(message: bytes) -> Iterator[tuple[str, int]]:
+    """Yields the name and minor number of each struct dm_name_list. `next` counts from the start of
+    the device's own; a list without devices has one with the device number 0."""
+    position = _HEADER.unpack_from(message)[4]
+    following = 1
+    while following and position + _LISTED.size <= len(message):
+        device, following = _LISTED.unpack_from(message, position)
+        if device:
+            yield _text(message[position + _LISTED.size :][:_NAME_BYTES]), _minor(device)
+        position += following
+
+
+def _more_room(room: int, most: int, what: str) -> int:
+    if room >= most:
+        raise OSError(errno.ENOSPC, f"{what} is longer than any of ours")
+    return room * 4
+
+
+@cache
+def _control() -> int:
+    """Opens the control node, once in a process: all that it keeps is the number of the last event,
+    which matters only to `arm`."""
+    return os.open(CONTROL, os.O_RDWR | os.O_CLOEXEC)
 
 
 def open_events() -> int:

@@ -45,7 +45,8 @@ def array(kernel_name: str) -> MdArray | None:
     The UUID follows from the volume and segment of its legs. So no I/O is needed, and it is right
     even if no leg can be read. An array of other devices has no legs.
     """
-    before = sysfs.attribute(directory(kernel_name) / "array_state")
+    md = str(directory(kernel_name))  # many attributes are read, and joining paths takes longer
+    before = sysfs.attribute(f"{md}/array_state")
     if before is None or before == "clear":
         return None
     ours = members_of(kernel_name)
@@ -53,16 +54,16 @@ def array(kernel_name: str) -> MdArray | None:
     if leg is None:
         return None
     # Members go one after the other, but only when the array no longer runs; and come so before.
-    state = sysfs.attribute(directory(kernel_name) / "array_state") or "clear"
-    done, total = sync_progress(sysfs.attribute(directory(kernel_name) / "sync_completed") or "")
+    state = sysfs.attribute(f"{md}/array_state") or "clear"
+    done, total = sync_progress(sysfs.attribute(f"{md}/sync_completed") or "")
     return MdArray(
         device=f"/dev/{kernel_name}",
         uuid=device_names.array_uuid(leg.volume, leg.segment),
         members=ours,
         running=before not in _NOT_RUNNING and state not in _NOT_RUNNING,
-        raid_devices=_number(sysfs.attribute(directory(kernel_name) / "raid_disks")),
+        raid_devices=_number(sysfs.attribute(f"{md}/raid_disks")),
         read_only=state in READ_ONLY,
-        sync_action=sysfs.attribute(directory(kernel_name) / "sync_action") or "idle",
+        sync_action=sysfs.attribute(f"{md}/sync_action") or "idle",
         sync_done_bytes=done,
         sync_total_bytes=total,
         writes_held=_held_sectors(kernel_name) != (0, 0),
@@ -77,7 +78,7 @@ def quick(members: Iterable[str], release: str) -> frozenset[str]:
     if release.startswith(_READS_WRONG):
         return frozenset()
     rotational = (
-        (name, sysfs.attribute(sysfs.BLOCK / name / "queue/rotational")) for name in members
+        (name, sysfs.attribute(f"{sysfs.BLOCK}/{name}/queue/rotational")) for name in members
     )
     return frozenset(name for name, text in rotational if text == "0")
 
@@ -130,8 +131,8 @@ def members(array: str) -> tuple[str, ...]:
 
 
 def _held_sectors(array: str) -> tuple[int, int]:
-    low = sysfs.attribute(directory(array) / "suspend_lo")
-    high = sysfs.attribute(directory(array) / "suspend_hi")
+    md = directory(array)
+    low, high = sysfs.attribute(f"{md}/suspend_lo"), sysfs.attribute(f"{md}/suspend_hi")
     return _number(low), _number(high)
 
 
@@ -171,11 +172,11 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
     """
     found, lacking = {}, set()
     for device in members(kernel_name):
-        state = sysfs.attribute(member_directory(kernel_name, device) / "state")
-        slot = sysfs.attribute(member_directory(kernel_name, device) / "slot")
+        member = str(member_directory(kernel_name, device))
+        state, slot = sysfs.attribute(f"{member}/state"), sysfs.attribute(f"{member}/slot")
         if state is not None and slot is not None:  # else it left just now
             found[device] = member_state(state, slot)
-            bad = sysfs.attribute(member_directory(kernel_name, device) / "bad_blocks")
+            bad = sysfs.attribute(f"{member}/bad_blocks")
             if bad and _lacks_data(bad):
                 lacking.add(device)
     if any(state is MemberState.IN_SYNC for name, state in found.items() if name not in lacking):
@@ -199,7 +200,7 @@ def bad_ranges(listed: str) -> Iterator[tuple[int, int]]:
 
 def _leg(found: Iterable[str]) -> LegName | None:
     for member in found:
-        uuid = sysfs.attribute(sysfs.BLOCK / member / "dm" / "uuid") or ""
+        uuid = sysfs.attribute(f"{sysfs.BLOCK}/{member}/dm/uuid") or ""
         if (leg := LegName.parse(uuid)) is not None:
             return leg
     return None
