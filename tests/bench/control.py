@@ -1,9 +1,9 @@
 """How long it takes to create, attach, detach and delete a volume, by what a careful shell script
 takes that does the same by hand on the same hosts, in turn. `./run bench --control` runs it.
 
-The script's parts run on their hosts at once, without ssh. Both make a volume that has a copy on
-each of two other hosts, which the head reaches by NBD, unencrypted. The head has another volume, as
-most heads do: for its first one, storage hosts start a server.
+The script runs on the head, and by ssh on both storage hosts at once. Both make a volume that has a
+copy on each of two other hosts, which the head reaches by NBD, unencrypted. The head has another
+volume, as most heads do: for its first one, storage hosts start a server.
 """
 
 import os
@@ -16,7 +16,7 @@ import msgspec
 
 from tests.cluster.cluster import Cluster, make_cluster
 from tests.lab.download import download
-from tests.lab.guest import Disk, Guest
+from tests.lab.guest import Disk
 from tests.lab.lab import Lab
 from vastskyd.model.units import MIB
 
@@ -25,6 +25,10 @@ STORES = ("store1", "store2")
 SIZE_MIB = 64
 NAME = "small"
 SPARE = "spare"
+PACKAGES = (
+    "libnl-genl-3-200", "libnsl2", "libwrap0", "nbd-client", "openssh-client", "openssh-server",
+)  # fmt: skip
+"""What the script needs and the hosts have not got."""
 _PORT = 10700
 _FIRST = 12
 """The script's first NBD device: vastskyd takes the lowest that are free."""
@@ -39,7 +43,27 @@ mkdir -p /var/lib/bench
 """
 
 # udev would begin to assemble the array as soon as it finds the first leg.
-PREPARE_HEAD = "mkdir -p /etc/mdadm; echo 'AUTO -all' >> /etc/mdadm/mdadm.conf"
+PREPARE_HEAD = """\
+set -e
+mkdir -p /etc/mdadm
+echo 'AUTO -all' >> /etc/mdadm/mdadm.conf
+ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
+cat /root/.ssh/id_ed25519.pub
+"""
+
+START_SSHD = """\
+set -e
+useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd
+mkdir -p /run/sshd /root/.ssh
+echo '{key}' > /root/.ssh/authorized_keys
+ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
+/usr/sbin/sshd -f /dev/null -o StrictModes=no -o ListenAddress={address}
+"""
+
+ON_STORE = """\
+ssh -o BatchMode=yes -o StrictHostKeyChecking=accept-new {store} 'sh -s' <<'END' &
+{script}END
+"""
 
 CREATE_ON_STORE = """\
 set -eu
@@ -57,7 +81,7 @@ echo "{name} {size} {head}" > /var/lib/bench/{name}
 sync /var/lib/bench/{name}
 qemu-nbd --fork --persistent --format raw --cache none --aio native --discard ignore \\
     --export-name {name} --bind {address} --port {port} --pid-file /run/bench-{name}.pid \\
-    /dev/bench/{name}
+    /dev/bench/{name} > /run/bench-{name}.log 2>&1
 """
 
 ATTACH_ON_HEAD = """\
@@ -114,53 +138,60 @@ sync /var/lib/bench
 
 
 class ByHand:
-    """Does it by the scripts above: those for the storage hosts run on all of them at once."""
+    """Does it by the scripts above."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
 
     def prepare(self, packages: Sequence[Path]) -> None:
-        head = self._lab[HEAD]
         for package in packages:
-            head.put(f"/run/{package.name}", package.read_bytes())
-            head.run(f"dpkg --force-depends --unpack /run/{package.name}", 60)
-        head.run(PREPARE_HEAD)
+            for name in (HEAD, *STORES):
+                self._lab[name].put(f"/run/{package.name}", package.read_bytes())
+        self._lab.run("dpkg --force-depends --unpack /run/*.deb", 120)
+        key = self._lab[HEAD].run(PREPARE_HEAD).stdout.strip()
         for name in STORES:
             store = self._lab[name]
             disk = store.run(f"readlink -f {store.disk_link(SPARE)}").stdout.strip()
             store.run(PREPARE_STORE.format(disk=disk), 60)
+            store.run(START_SSHD.format(key=key, address=store.address("A")), 60)
+        self.reach()  # ssh stores the hosts' keys
+
+    def reach(self) -> None:
+        """Does nothing on the storage hosts."""
+        self._run(self._on_stores("true\n"))
 
     def create(self) -> None:
-        self._on_stores(CREATE_ON_STORE)
+        self._run(self._on_stores(CREATE_ON_STORE))
 
     def attach(self) -> None:
-        self._on_stores(ATTACH_ON_STORE)
         addresses = " ".join(self._lab[name].address("A") for name in STORES)
-        self._on_head(
-            ATTACH_ON_HEAD.format(
-                name=NAME, port=_PORT, addresses=addresses, first=_FIRST, copies=len(STORES)
-            )
+        on_head = ATTACH_ON_HEAD.format(
+            name=NAME, port=_PORT, addresses=addresses, first=_FIRST, copies=len(STORES)
         )
+        self._run(self._on_stores(ATTACH_ON_STORE) + on_head)
 
     def detach(self) -> None:
         numbers = " ".join(str(_FIRST + number) for number in range(len(STORES)))
-        self._on_head(DETACH_ON_HEAD.format(name=NAME, numbers=numbers))
-        self._on_stores(DETACH_ON_STORE)
+        on_head = DETACH_ON_HEAD.format(name=NAME, numbers=numbers)
+        self._run(on_head + self._on_stores(DETACH_ON_STORE))
 
     def delete(self) -> None:
-        self._on_stores(DELETE_ON_STORE)
+        self._run(self._on_stores(DELETE_ON_STORE))
 
-    def _on_head(self, script: str) -> None:
+    def _run(self, script: str) -> None:
         self._lab[HEAD].run(script, 120)
 
-    def _on_stores(self, script: str) -> None:
-        def run(store: Guest) -> None:
-            address = store.address("A")
-            store.run(
-                script.format(name=NAME, size=SIZE_MIB, head=HEAD, address=address, port=_PORT), 120
-            )
-
-        self._lab.each(run, STORES)
+    def _on_stores(self, script: str) -> str:
+        """Returns what runs the script on all storage hosts at once, and fails if one of them
+        does."""
+        parts = ["set -e\njobs=\n"]
+        for name in STORES:
+            text = script.format(
+                name=NAME, size=SIZE_MIB, head=HEAD, address=self._lab[name].address("A"),
+                port=_PORT,
+            )  # fmt: skip
+            parts.append(ON_STORE.format(store=name, script=text) + 'jobs="$jobs $!"\n')
+        return "".join(parts) + "for job in $jobs; do wait $job; done\n"
 
 
 class ByVastskyctl:
@@ -237,7 +268,7 @@ def _ratio(pairs: list[tuple[float, float]]) -> str:
 
 
 def run(debs: Sequence[Path], rounds: int, build: Path) -> None:
-    packages = [download(name, build) for name in ("libnl-genl-3-200", "nbd-client")]
+    packages = [download(name, build) for name in PACKAGES]
     with Lab() as lab:
         cluster = make_cluster(lab, debs, heads=(HEAD,), stores=STORES)
         for name in STORES:
@@ -247,4 +278,6 @@ def run(debs: Sequence[Path], rounds: int, build: Path) -> None:
         cluster.ctl(f"volume create other {SIZE_MIB}M", 120)
         first = cost(lab, lambda: cluster.ctl(f"volume attach other {HEAD}", 300))
         print(f"attach, the head's first: {first.took_s:.1f} s, {first.busy_s:.1f} s of processors")
+        reaching = cost(lab, by_hand.reach)
+        print(f"ssh alone: {reaching.took_s:.1f} s, {reaching.busy_s:.1f} s of processors")
         compare(lab, ByVastskyctl(cluster), by_hand, rounds)

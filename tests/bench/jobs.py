@@ -13,9 +13,13 @@ from tests.lab.lab import Lab
 RUN_S = 8
 
 # The files of Python's library, which every guest has. `sync` is part of the job.
+#
+# A small file system has blocks of 1 KiB by default, a larger one of 4 KiB. For an NVMe disk the
+# kernel merges few writes of such small blocks, since its requests may have no gaps in a page
+# (`virt_boundary_mask`).
 _FILL = """\
 set -e
-mkfs.ext4 -qF {device}
+mkfs.ext4 -qF -b 4096 {device}
 mkdir -p /run/bench
 mount {device} /run/bench
 begun=$(date +%s%N)
@@ -58,6 +62,8 @@ def fill_file_system(head: Guest, device: str) -> Speed:
 Job = Callable[[Guest, str], Speed]
 """Does something with a device on a head."""
 
+SMALL_FILES = "small files copied to a new ext4"
+
 JOBS: Mapping[str, Job] = {
     "4 KiB random writes, 32 at a time": partial(run_fio, "--rw=randwrite --bs=4k --iodepth=32"),
     "4 KiB random writes, one at a time": partial(run_fio, "--rw=randwrite --bs=4k --iodepth=1"),
@@ -71,7 +77,7 @@ JOBS: Mapping[str, Job] = {
     "8 KiB, 7 reads to 3 writes, fsync after 16, as by a database": partial(
         run_fio, "--rw=randrw --rwmixread=70 --bs=8k --iodepth=8 --fsync=16"
     ),
-    "small files copied to a new ext4": fill_file_system,
+    SMALL_FILES: fill_file_system,
 }
 
 

@@ -1,16 +1,20 @@
 """The data path beside others on the same hosts, in turn: DRBD (protocol C), and a disk that the
 kernel itself serves by NVMe over TCP. `./run bench --partners` runs it.
 
-Volumes of two copies, by NBD and by NVMe, have one on their head and one on the other host, as DRBD
-has. Volumes of a single copy, one for each transport, are on the other host, as the disk that is
-served to the head.
+Volumes of two copies have one on their head and one on the other host, as DRBD has: by NBD, by
+NVMe, and by NVMe with device-mapper's mirror target in place of md. Volumes of a single copy, one
+for each transport, are on the other host, as the disk that is served to the head.
+
+First the processors decide, because the hosts are emulated. Then the disks of DRBD and of the
+volumes with two copies are held to a rate that the hosts manage easily, so that the disks decide.
 """
 
 import statistics
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from tests.bench.jobs import JOBS, Counts, counts, stop_daemons
+from tests.bench.data_path import DISK_BYTES_S, DISK_REQUESTS_S
+from tests.bench.jobs import JOBS, SMALL_FILES, Counts, Job, counts, stop_daemons
 from tests.cluster.cluster import eventually, unite
 from tests.demo.hosts import MIB, Hosts
 from tests.demo.narrator import Narrator
@@ -23,11 +27,17 @@ HEAD, STORE = "head1", "store1"
 SIZE_MIB = 256
 # The volume of a single copy is placed on the host with more room.
 OURS, SPARE, SERVED = "nvme0", "nvme1", "nvme2"
-TWICE = (Transport.NBD, Transport.NVME)
-"""The transports of the volumes with two copies."""
+SHORT_JOBS = {what: job for what, job in JOBS.items() if what != SMALL_FILES}
+"""Those that end soon on slow disks."""
+TWICE = {
+    "two-nbd": ("two copies by NBD", "--transport nbd"),
+    "two-nvme": ("two copies by NVMe", "--transport nvme"),
+    "two-mirror": ("the same, layout mirror", "--transport nvme --layout mirror"),
+}
+"""The volumes with two copies: what the figures call each, and how it is made."""
 PLAN = {
-    HEAD: [Disk(OURS, 768 * MIB), Disk(SPARE, SIZE_MIB * MIB)],
-    STORE: [Disk(OURS, 1792 * MIB), Disk(SPARE, SIZE_MIB * MIB), Disk(SERVED, SIZE_MIB * MIB)],
+    HEAD: [Disk(OURS, 1024 * MIB), Disk(SPARE, SIZE_MIB * MIB)],
+    STORE: [Disk(OURS, 2048 * MIB), Disk(SPARE, SIZE_MIB * MIB), Disk(SERVED, SIZE_MIB * MIB)],
 }
 
 _RESOURCE_FILE = "/run/bench.res"
@@ -64,15 +74,13 @@ def volumes(lab: Lab) -> dict[str, str]:
     hosts = Hosts(lab, Narrator(), heads=(HEAD,), stores=(STORE,))
     unite(hosts, OURS)
     head = lab[HEAD]
-    two = {f"two-{transport}": transport for transport in TWICE}
-    for name, transport in (two | {str(each): each for each in Transport}).items():
-        copies = 2 if name in two else 1
-        command = f"volume create {name} {SIZE_MIB}M --copies {copies} --transport {transport}"
-        head.run(f"vastskyctl {command}", 120)
-    names = (*two, *Transport)
-    for name in names:
+    options = {name: f"--copies 2 {how}" for name, (_, how) in TWICE.items()}
+    options |= {str(each): f"--copies 1 --transport {each}" for each in Transport}
+    for name, how in options.items():
+        head.run(f"vastskyctl volume create {name} {SIZE_MIB}M {how}", 120)
+    for name in options:
         head.run(f"vastskyctl volume attach {name} {HEAD}", 120)
-    return {name: f"/dev/vastsky/{name}" for name in names}
+    return {name: f"/dev/vastsky/{name}" for name in options}
 
 
 def drbd(lab: Lab, deb: Path) -> str:
@@ -115,11 +123,11 @@ def _new_disk(head: Guest, before: set[str]) -> str:
     return device
 
 
-def compare(lab: Lab, devices: dict[str, str], rounds: int) -> None:
+def compare(lab: Lab, devices: dict[str, str], rounds: int, jobs: Mapping[str, Job] = JOBS) -> None:
     """Runs each job on all devices in turn, and prints the speed of each by that of the first one,
     and what both hosts spend on a request."""
     guests, first = [lab[HEAD], lab[STORE]], next(iter(devices))
-    for what, job in JOBS.items():
+    for what, job in jobs.items():
         speeds: dict[str, list[float]] = {name: [] for name in devices}
         spent = dict.fromkeys(devices, Counts())
         done = dict.fromkeys(devices, 0)
@@ -136,7 +144,7 @@ def compare(lab: Lab, devices: dict[str, str], rounds: int) -> None:
             speed = f"{statistics.median(speeds[name]):6.0f}/s"
             ratio = f"{statistics.median(ratios):.2f} of {first}"
             each = _each(spent[name], done[name])
-            print(f"    {name:22} {speed}, {ratio}; for one request {each}", flush=True)
+            print(f"    {name:24} {speed}, {ratio}; for one request {each}", flush=True)
 
 
 def _each(spent: Counts, requests: int) -> str:
@@ -150,6 +158,13 @@ def _each(spent: Counts, requests: int) -> str:
     return ", ".join(f"{number / max(1, requests):.2f} {what}" for what, number in counted.items())
 
 
+def slow_disks(lab: Lab, bytes_s: int, requests_s: int) -> None:
+    """Holds the disks back of which a copy is on each host; 0: no longer."""
+    for name in (HEAD, STORE):
+        for disk in (OURS, SPARE):
+            lab[name].slow_disk(disk, bytes_s, requests_s)
+
+
 def run(debs: Sequence[Path], rounds: int, build: Path) -> None:
     drbd_utils = download("drbd-utils", build)
     with Lab() as lab:
@@ -157,7 +172,12 @@ def run(debs: Sequence[Path], rounds: int, build: Path) -> None:
         lab.up(PLAN, debs=debs, prepare=hosts.put_programs)
         made = volumes(lab)
         stop_daemons(lab)
-        two = {f"two copies by {each.label}": made[f"two-{each}"] for each in TWICE}
-        compare(lab, {"DRBD": drbd(lab, drbd_utils)} | two, rounds)
+        two = {label: made[name] for name, (label, _) in TWICE.items()}
+        copies = {"DRBD": drbd(lab, drbd_utils)} | two
+        compare(lab, copies, rounds)
+        slow_disks(lab, DISK_BYTES_S, DISK_REQUESTS_S)
+        print(f"Each disk does {DISK_REQUESTS_S} requests and {DISK_BYTES_S // MIB} MiB a second:")
+        compare(lab, copies, rounds, SHORT_JOBS)
+        slow_disks(lab, 0, 0)
         one = {f"one copy by {each.label}": made[each] for each in Transport}
         compare(lab, one | {"a disk served by NVMe": nvme_tcp(lab)}, rounds)
