@@ -115,13 +115,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def _children() -> set[int]:
     """Children of this process that still run."""
     found = set()
-    for status in Path("/proc").glob("[0-9]*/stat"):
+    for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
-            state, parent = status.read_text().rpartition(")")[2].split()[:2]
+            state, parent = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[:2]
         except (OSError, ValueError):
             continue  # it ended meanwhile
         if int(parent) == os.getpid() and state not in "ZX":
-            found.add(int(status.parent.name))
+            found.add(int(pid))
     return found
 
 

@@ -204,6 +204,11 @@ class Row:
         """The kinds of those since the fault."""
         return [event.kind for event in self._all_events() if event.number > self._events]
 
+    def told(self, kind: str) -> list[str]:
+        """What the events of this kind say since the fault."""
+        events = self._all_events()
+        return [each.message for each in events if each.number > self._events and each.kind == kind]
+
     def _all_events(self) -> Sequence[Event]:
         return self.cluster.hosts.look(views.EventList, "ListEvents").events
 

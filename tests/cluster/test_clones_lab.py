@@ -5,7 +5,7 @@ import pytest
 from tests.cluster.cluster import Cluster, Writer, eventually
 from tests.demo.copies import compare_copies
 
-pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
 
 HEAD, OTHER = "head2", "head1"
 MNT = "/mnt"
@@ -47,7 +47,6 @@ def test_a_clone_is_used_on_another_head_while_it_is_copied(cluster: Cluster) ->
         cluster.ctl("volume delete copy --yes", 90)
 
 
-@pytest.mark.long
 def test_clones_of_a_golden_image_outlive_a_power_cut_of_its_head(cluster: Cluster) -> None:
     """The image is detached. A head takes it for as long as its clones are copied."""
     head, names = cluster[HEAD], ("one", "two", "three")

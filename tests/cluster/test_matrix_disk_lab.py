@@ -137,7 +137,7 @@ def test_disk_says_it_is_failing(cluster: Cluster) -> None:
             it.said(["leg-moved"])
             cluster.healthy("two")
             it.goes_on()
-            assert "leg-lost" not in it.events()
+            assert it.told("leg-lost") == []
             assert cluster.disk_of(node, disk).state == "failing"
             shown = guest.run(f"vastskyctl disk show {node}:{guest.disk_link(disk)}", 60).stdout
             assert "its reliability is degraded" in shown, shown

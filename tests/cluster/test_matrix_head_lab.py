@@ -86,12 +86,13 @@ def test_head_cut_off_from_the_manager(cluster: Cluster) -> None:
         it.comes_home("two")
 
 
+@pytest.mark.long
 def test_head_daemon_killed(cluster: Cluster) -> None:
     with row(cluster, "head-daemon-killed", "two", "three") as it:
         it.strike(lambda: cluster.kill_daemon(HEAD))
         it.goes_on(20)
         cluster.online()
-        assert "leg-lost" not in it.events()
+        assert it.told("leg-lost") == []
 
 
 def test_head_failover_with_a_mount(cluster: Cluster) -> None:

@@ -61,7 +61,7 @@ def test_network_one_cut(cluster: Cluster, loud: bool) -> None:
             way = partial(cluster.networks, HEAD, store)
             eventually("the other network is used", partial(_are, way, others), 60)
             it.goes_on()
-            assert "leg-lost" not in it.events()
+            assert it.told("leg-lost") == []
             if victim == store:
                 eventually("the network is noted", partial(_is_noted, cluster, store), 90)
             cluster[victim].restore(used)
@@ -95,7 +95,7 @@ def test_network_manager_does_not_see_storage(cluster: Cluster) -> None:
             noticed_after_s=NOTICED_S,
         )
         it.goes_on()
-        assert "leg-lost" not in it.events()
+        assert it.told("leg-lost") == []
         cluster.join_again(victim)
 
 

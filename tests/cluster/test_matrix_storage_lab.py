@@ -103,9 +103,10 @@ def test_storage_daemon_killed(cluster: Cluster) -> None:
             it.strike(partial(cluster.kill_daemon, victim))
         it.goes_on(20)
         cluster.online()
-        assert "leg-lost" not in it.events()
+        assert it.told("leg-lost") == []
 
 
+@pytest.mark.long
 def test_storage_export_killed(cluster: Cluster) -> None:
     """vastskyd starts the server again, and the head connects again."""
     with row(cluster, "storage-export-killed", "two", "three") as it:

@@ -16,7 +16,7 @@ from tests.cluster.matrix import HEAD
 from tests.demo.hosts import MANAGER
 from tests.lab.guest import Guest
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 ROOT = Path(__file__).resolve().parents[2]
 
 # Each boot and shutdown of a guest takes a minute here: more of them are for once.
@@ -92,7 +92,6 @@ def is_mounted(head: Guest, place: str = MOUNT) -> bool:
     return head.run(f"mountpoint -q {place}", check=False).exit == 0
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("number", range(BOOTS))
 def test_a_mount_comes_at_boot_and_goes_at_shutdown(
     cluster: Cluster, mounted: Guest, number: int
@@ -111,7 +110,6 @@ def test_a_mount_comes_at_boot_and_goes_at_shutdown(
     assert mounted.run(f"systemctl is-active {UNIT}").stdout.strip() == "active"
 
 
-@pytest.mark.long
 def test_without_the_manager_a_shutdown_and_a_boot_end(cluster: Cluster, mounted: Guest) -> None:
     """The mount follows once the manager is back."""
     cluster[MANAGER].run("systemctl stop vastskyd", 60)
@@ -130,7 +128,6 @@ def test_without_the_manager_a_shutdown_and_a_boot_end(cluster: Cluster, mounted
     eventually("it is mounted", lambda: is_mounted(mounted), 240)
 
 
-@pytest.mark.long
 def test_without_storage_and_manager_a_shutdown_ends(cluster: Cluster, mounted: Guest) -> None:
     """Writes wait, the unmounting too, and nobody is left who could decide."""
     mounted.run(f"dd if=/dev/zero of={MOUNT}/file bs=1M count=4 status=none; sync -f {MOUNT}")
@@ -173,7 +170,6 @@ def starts_late(mounted: Guest) -> Iterator[Guest]:
     mounted.run("systemctl stop mnt-late.mount; systemctl daemon-reload", 120, check=False)
 
 
-@pytest.mark.long
 def test_a_volume_that_comes_late_is_mounted_when_it_comes(
     cluster: Cluster, starts_late: Guest
 ) -> None:
@@ -222,7 +218,6 @@ def with_lvm(mounted: Guest) -> Iterator[Guest]:
     )
 
 
-@pytest.mark.long
 def test_lvm_on_a_volume_comes_and_goes_with_it(cluster: Cluster, with_lvm: Guest) -> None:
     head = with_lvm
     cluster.ctl("volume create vol-2 32M --copies 2", 90)

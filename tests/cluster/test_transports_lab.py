@@ -5,7 +5,7 @@ import pytest
 from tests.cluster.cluster import Cluster, Writer, eventually
 from tests.demo.copies import compare_copies
 
-pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
 
 HEAD = "head2"
 # Each prints a line for a connection.
@@ -25,7 +25,7 @@ def reached_by(cluster: Cluster, transport: str) -> bool:
     return found == dict.fromkeys(CONNECTIONS, 0) | {transport: 2}
 
 
-@pytest.mark.parametrize("there", ["nvme", pytest.param("iscsi", marks=pytest.mark.long)])
+@pytest.mark.parametrize("there", ["nvme", "iscsi"])
 def test_a_volume_changes_its_transport_while_it_is_written_to(
     cluster: Cluster, there: str
 ) -> None:
@@ -44,7 +44,6 @@ def test_a_volume_changes_its_transport_while_it_is_written_to(
         compare_copies(cluster.hosts, HEAD, cluster.hosts.stores, 2)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("transport", ["iscsi", "nvme"])
 def test_volumes_outlast_the_loss_of_a_storage_host(cluster: Cluster, transport: str) -> None:
     with cluster.new_volume("served", 64, HEAD) as device:

@@ -1,6 +1,7 @@
 """Tests what the port for thin pools promises."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
 
 import pytest
 
@@ -58,24 +59,18 @@ class Pooled:
     async def pooled(self, room: int = ROOM) -> str:
         """Makes the pool under the plain volume, and returns the volume's device."""
         await self.plain()
-        await self.write_map(self.table(room))
+        await patiently(lambda: self.pools.write_map(NAME, self.table(room), SIZE))
         await self.pools.ensure_pool(NAME, self.table(room), new=False)
         return await self.thin()
 
-    async def write_map(self, table: PoolTable) -> None:
-        """Asks again while it takes long, as a head does: a host may be slow."""
-        async with asyncio.timeout(60):
-            while True:
-                try:
-                    return await self.pools.write_map(NAME, table, SIZE)
-                except BusyError:
-                    pass  # each call waits for some seconds
+    async def take(self, step: PoolStep) -> None:
+        await self.pools.take_step(NAME, step, DATA)
 
     async def copy(self, number: int, device: int = 0) -> None:
-        await self.pools.take_step(NAME, PoolStep(number, StepKind.COPY, device), DATA)
+        await patiently(lambda: self.take(PoolStep(number, StepKind.COPY, device)))
 
     async def delete(self, number: int, device: int) -> None:
-        await self.pools.take_step(NAME, PoolStep(number, StepKind.DELETE, device), DATA)
+        await patiently(lambda: self.take(PoolStep(number, StepKind.DELETE, device)))
 
     async def snapshot(self, number: int) -> str:
         name, uuid = snapshot_name(number), SnapshotDeviceName(VOLUME, number, 1).dm_uuid()
@@ -104,6 +99,16 @@ class Pooled:
             if device.name.startswith(("vastsky-volume-", "vastsky-snapshot-")):
                 await self._dm.remove(device.name)
         await self.pools.remove_pool(NAME)
+
+
+async def patiently(act: Callable[[], Awaitable[None]]) -> None:
+    """Asks again while it takes long, as a head does: a host may be slow."""
+    async with asyncio.timeout(60):
+        while True:
+            try:
+                return await act()
+            except BusyError:
+                await asyncio.sleep(0.05)
 
 
 def snapshot_name(number: int) -> str:
@@ -249,7 +254,7 @@ async def test_a_snapshot_cannot_be_written_to(pooled: Pooled) -> None:
     await pooled.write(device, 1, BLOCK)
     assert await pooled.read(snapshot, 1) == bytes(len(BLOCK))
     with pytest.raises(BusyError):
-        await pooled.delete(2, 1)
+        await pooled.take(PoolStep(2, StepKind.DELETE, 1))
     with pytest.raises(BusyError):
         await pooled.pools.remove_pool(NAME)
 
@@ -375,7 +380,7 @@ async def test_writes_to_a_full_pool_wait_for_a_longer_one(pooled: Pooled) -> No
     await pooled.write(device, 0, OTHER)  # it has room already
     assert await pooled.read(device, 0) == OTHER
     with pytest.raises(BusyError):
-        await pooled.copy(2)
+        await pooled.take(PoolStep(2, StepKind.COPY, 0))
     assert await held(write)
     await pooled.pools.ensure_pool(NAME, pooled.table(2 * ROOM), new=False)
     await asyncio.wait_for(write, 10)
@@ -410,7 +415,7 @@ async def test_a_snapshot_is_given_up_while_a_leg_holds_writes(
     write = asyncio.ensure_future(pooled.write(device, 1, BLOCK))
     assert await held(write)
     with pytest.raises(BusyError):
-        await pooled.copy(1)
+        await pooled.take(PoolStep(1, StepKind.COPY, 0))
     assert not (await shown(world, DATA)).suspended
     await world.mend_path(pooled.disks[0])
     await world.kernel.dm.retry_leg(leg_name(0))

@@ -128,7 +128,8 @@ def do_get(request: Message) -> Message:
 
 def do_ping(_request: Message) -> Message:
     """Say that the agent is there."""
-    return {"boot": read_text("/proc/sys/kernel/random/boot_id").strip(), "clock": time.time()}
+    boot = read_text("/proc/sys/kernel/random/boot_id").strip()
+    return {"boot": boot, "clock": time.time(), "pid": os.getpid()}
 
 
 def do_wait(request: Message) -> Message:

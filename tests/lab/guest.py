@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from .disks import Disk, DiskBay
 from .emulator import Emulator, Machine, command_line
 from .host import SPAWNER, LabError, say
-from .lines import Agent, ClosedError, Monitor, connect_socket
+from .lines import Agent, ClosedError, Monitor, SilentError, connect_socket
 from .network import NETWORKS, Segments, address, mac, network_index
 
 PIECE = 256 << 10
@@ -123,7 +123,7 @@ class Guest(DiskBay):
         agent = Agent(f"{self.name}: agent", client)
         while True:
             try:
-                agent.call("ping", timeout_s=1)
+                agent.greet(timeout_s=1)
             except ClosedError as error:
                 raise LabError(f"{self.name}: QEMU ended\n{self.last_words()}") from error
             except LabError as error:
@@ -245,13 +245,16 @@ class Guest(DiskBay):
         argv = ["bash", "-c", command] if isinstance(command, str) else list(command)
         if "PYTEST_CURRENT_TEST" in os.environ:
             timeout_s *= PATIENCE
-        reply = self.agent.call(
-            "run",
-            timeout_s=timeout_s + AGENT_SLACK_S,
-            argv=argv,
-            timeout=timeout_s,
-            stdin=base64.b64encode(stdin).decode(),
-        )
+        try:
+            reply = self.agent.call(
+                "run",
+                timeout_s=timeout_s + AGENT_SLACK_S,
+                argv=argv,
+                timeout=timeout_s,
+                stdin=base64.b64encode(stdin).decode(),
+            )
+        except SilentError as error:
+            raise LabError(f"{error}\n{self.last_words()}") from error
         result = Result(
             reply["exit"],
             base64.b64decode(reply["stdout"]).decode(errors="replace"),

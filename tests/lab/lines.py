@@ -18,10 +18,17 @@ from typing import Any
 from .host import LabError
 
 Message = dict[str, Any]
+LOOK_EVERY_S = 60
+# Answering a ping takes some ms, and some seconds where several labs share two cores.
+SILENCE_LIMIT_S = 300
 
 
 class ClosedError(LabError):
     """The other side went away."""
+
+
+class SilentError(LabError):
+    """The other side is there, but does not answer."""
 
 
 def connect_socket(path: Path, is_alive: Callable[[], bool], timeout_s: float) -> socket.socket:
@@ -96,12 +103,19 @@ class LineClient:
     def ask(self, message: Mapping[str, Any], timeout_s: float) -> Message:
         """Send a request and wait for its reply."""
         number, future = self.send(message)
-        try:
-            return future.result(timeout_s)
-        except FutureTimeout:
-            with self._lock:
-                self._waiting.pop(number, None)
-            raise LabError(f"{self.name}: no answer within {timeout_s:.0f} s") from None
+        end = time.monotonic() + timeout_s
+        while (left := end - time.monotonic()) > 0:
+            try:
+                return future.result(min(left, LOOK_EVERY_S))
+            except FutureTimeout:
+                if left > LOOK_EVERY_S:
+                    self.check()
+        with self._lock:
+            self._waiting.pop(number, None)
+        raise SilentError(f"{self.name}: no answer within {timeout_s:.0f} s")
+
+    def check(self) -> None:
+        """Raise SilentError if no reply can come any more. Called now and then in long waits."""
 
     def close(self) -> None:
         """Close; whoever waits gets an error."""
@@ -118,6 +132,26 @@ class LineClient:
 
 class Agent(LineClient):
     """The agent in the guest."""
+
+    pid: int | None = None
+
+    def greet(self, timeout_s: float) -> None:
+        """Learn which process answers."""
+        self.pid = self.call("ping", timeout_s)["pid"]
+
+    def check(self) -> None:
+        """Raise SilentError if the guest hangs, or if its agent began anew: what the last one was
+        asked is lost then."""
+        if self.pid is None:
+            return
+        _, future = self.send({"op": "ping"})
+        try:
+            pid = future.result(SILENCE_LIMIT_S)["pid"]
+        except FutureTimeout:
+            text = f"{self.name}: no answer to a ping within {SILENCE_LIMIT_S} s"
+            raise SilentError(text) from None
+        if pid != self.pid:
+            raise SilentError(f"{self.name}: began anew and knows nothing of what it was asked")
 
     def call(self, operation: str, timeout_s: float = 10, **arguments: Any) -> Message:
         """Do one operation; an error in the guest is a LabError here."""

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from . import lines
 from .disks import MIB, Disk
 from .fixtures import LabFactory
 from .guest import CommandError, Guest
@@ -80,6 +81,18 @@ def test_a_command_is_limited_and_blocks_no_other(lab: Lab) -> None:
     with pytest.raises(CommandError):
         lab["head1"].run("exit 3")
     assert lab["head1"].run("exit 3", check=False).exit == 3
+
+
+def test_a_command_whose_answer_is_lost_is_not_waited_for(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The agent ends, and another takes its place. It knows nothing of the command."""
+    monkeypatch.setattr(lines, "LOOK_EVERY_S", 1)
+    guest = lab["head1"]
+    with pytest.raises(LabError, match="began anew"):
+        guest.run("kill -KILL $PPID; sleep 1000", timeout_s=1000)
+    guest.agent.greet(timeout_s=60)
+    assert guest.run("echo there").stdout == "there\n"
 
 
 def test_a_background_process_holds_no_command_up(lab: Lab) -> None:

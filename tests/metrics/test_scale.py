@@ -19,9 +19,9 @@ from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.ports.block_counters import BlockCounters
 
 VOLUMES, NODES = 4000, 40
-# Of processor time, in the best of some scrapes: other processes, and Python's own search for
-# garbage, add to single ones.
-HELD_MAX_S = 0.02
+# How much of a scrape's processor time may pass without anybody else being answered. In the best of
+# some scrapes: other processes, and Python's own search for garbage, add to single ones.
+HELD_MAX = 0.4
 
 
 def test_a_scrape_holds_up_nobody_and_shows_the_worst_first(
@@ -33,7 +33,7 @@ def test_a_scrape_holds_up_nobody_and_shows_the_worst_first(
         found, costs = await scrape(bench)
         assert by_health(found, "vastsky_volumes")["redundant"] == VOLUMES
         assert by_health(found, "vastsky_volume_health") == {"redundant": SERIES_MAX}
-        assert min(cost.held_s for cost in costs) < HELD_MAX_S
+        assert min(cost.held_s / cost.cpu_s for cost in costs) < HELD_MAX
         await leave(bench, NODES // 2)
         found, costs = await scrape(bench)
         counts = by_health(found, "vastsky_volumes")
@@ -42,7 +42,7 @@ def test_a_scrape_holds_up_nobody_and_shows_the_worst_first(
         shown = by_health(found, "vastsky_volume_health")
         assert sum(shown.values()) == SERIES_MAX
         assert shown["unavailable"] == min(SERIES_MAX, counts["unavailable"])
-        assert min(cost.held_s for cost in costs) < HELD_MAX_S
+        assert min(cost.held_s / cost.cpu_s for cost in costs) < HELD_MAX
         assert max(Counter(name for name, _ in found).values()) <= SERIES_MAX
 
     run(VOLUMES, NODES, body)
@@ -71,4 +71,4 @@ def test_a_head_with_many_volumes_is_not_held_up() -> None:
         found, costs = runner.run(scraped(source.families))
     assert len(of(found, "vastsky_volume_io_now")) == SERIES_MAX
     assert len(of(found, "vastsky_local_volume_state", state="stalled")) == 7
-    assert min(cost.held_s for cost in costs) < HELD_MAX_S
+    assert min(cost.held_s / cost.cpu_s for cost in costs) < HELD_MAX
