@@ -102,8 +102,11 @@ def _reason(report: pytest.TestReport) -> str:
 # --- nothing is left behind -----------------------------------------------------------------
 
 
+@pytest.hookimpl(tryfirst=True)  # before -m selects by marker
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
+        if {"debs", "rpms"} & set(getattr(item, "fixturenames", ())):
+            item.add_marker(pytest.mark.packages)
         if not isinstance(item, pytest.Function) or item.get_closest_marker("lab"):
             continue  # a lab's hosts outlive the test that started them again
         # First in, so that it looks after all other fixtures have cleaned up.

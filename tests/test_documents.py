@@ -52,7 +52,7 @@ def test_our_units_are_called_as_they_are(page: Path) -> None:
 
 @pytest.mark.parametrize(
     "page",
-    [*PAGES, TOP / "tests/lab/README.md"],
+    [*PAGES, TOP / "tools/lab/README.md"],
     ids=lambda page: f"{page.parent.name}/{page.name}",
 )
 def test_files_are_called_as_they_are(page: Path) -> None:
@@ -78,7 +78,7 @@ def test_functions_are_in_the_files_that_the_architecture_names() -> None:
 
 
 def test_settings_commands_and_variables_are_called_as_they_are() -> None:
-    text = "\n".join(page.read_text() for page in [*PAGES, TOP / "tests/lab/README.md"])
+    text = "\n".join(page.read_text() for page in [*PAGES, TOP / "tools/lab/README.md"])
     tables = {key.partition(".")[0] for key in EFFECTS if "." in key}
     settings = re.findall(rf"`((?:{'|'.join(sorted(tables))})\.\w+)`", text)
     assert settings
@@ -86,7 +86,12 @@ def test_settings_commands_and_variables_are_called_as_they_are() -> None:
     runner = (TOP / "run").read_text()
     commands = set(re.findall(r"^\./run ([\w-]+)", runner, re.M))
     assert set(re.findall(r"\./run ([a-z][\w-]*)", text)) <= commands
-    programs = [TOP / "run", TOP / "Vagrantfile", *(TOP / "tests").rglob("*.py")]
+    programs = [
+        TOP / "run",
+        TOP / "Vagrantfile",
+        *TOP.glob("tests/**/*.py"),
+        *TOP.glob("tools/**/*.py"),
+    ]
     known = "\n".join(program.read_text() for program in programs)
     variables = set(re.findall(r"VASTSKY_(?:LAB|VAGRANT|BOOTS|CONTRACT|QSD)\w*", text))
     assert not [variable for variable in variables if not re.search(rf"{variable}\b", known)]

@@ -1,1 +1,1 @@
-"""Makes the reference documents from the code that they describe. Not installed."""
+"""Programs for developers. They are not installed."""

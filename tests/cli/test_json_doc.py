@@ -7,7 +7,7 @@ import click
 from msgspec import inspect
 
 from tests.cli.test_commands import WITHOUT_JSON, _command, _commands
-from tools.json_types import type_word
+from tools.docgen.json_types import type_word
 from vastskyd.cli.main import main
 from vastskyd.model.record import Record
 

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.cluster import Cluster, make_cluster
 from tests.cluster.matrix import ensure_volumes
 from tests.lab.fixtures import (
     PASSED,
@@ -14,7 +13,8 @@ from tests.lab.fixtures import (
     module_lab_factory,
     pytest_runtest_makereport,
 )
-from tests.lab.lab import Lab
+from tools.cluster.cluster import Cluster, make_cluster
+from tools.lab.lab import Lab
 
 __all__ = ["lab_template", "module_lab_factory", "pytest_runtest_makereport"]
 

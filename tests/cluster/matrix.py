@@ -13,10 +13,10 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from tests.cluster.cluster import LAYOUT, PAUSE_S, Cluster, Writer, eventually, within
-from tests.demo.copies import compare_all_copies
-from tests.demo.hosts import MANAGER
-from tests.demo.narrator import DemoError
+from tools.cluster.cluster import LAYOUT, PAUSE_S, Cluster, Writer, eventually, within
+from tools.cluster.copies import compare_all_copies
+from tools.cluster.hosts import MANAGER
+from tools.cluster.narrator import DemoError
 from vastskyd.model import views
 from vastskyd.model.events import Event
 from vastskyd.model.units import parse_size

@@ -5,10 +5,10 @@ import time
 
 import pytest
 
-from tests.cluster.cluster import Cluster, Writer, eventually
-from tests.demo.copies import compare_copies
-from tests.demo.hosts import MIB
-from tests.lab.guest import Guest
+from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.copies import compare_copies
+from tools.cluster.hosts import MIB
+from tools.lab.guest import Guest
 from vastskyd.model.records import AttachmentState
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.cluster import Cluster
 from tests.cockpit.browser import Browser, browser
-from tests.demo.hosts import MANAGER
-from tests.lab.relay import relayed
+from tools.cluster.cluster import Cluster
+from tools.cluster.hosts import MANAGER
+from tools.lab.relay import relayed
 from vastskyd.model.records import AttachmentState
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]

@@ -3,9 +3,9 @@ another head, loses its head's power, and is rolled back. Its own check passes e
 
 import pytest
 
-from tests.cluster.cluster import Cluster, eventually
 from tests.cluster.test_snapshots_lab import CHECK, DATABASE
-from tests.lab.guest import Guest
+from tools.cluster.cluster import Cluster, eventually
+from tools.lab.guest import Guest
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.cluster import Cluster
-from tests.lab.guest import Guest
+from tools.cluster.cluster import Cluster
+from tools.lab.guest import Guest
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
 

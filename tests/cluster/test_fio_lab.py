@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.cluster.cluster import Cluster, eventually
-from tests.demo.copies import compare_copies
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.copies import compare_copies
 from vastskyd.model.records import Transport
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from tests.cluster.apart.test_certificates_lab import has_other_ca, trusted
-from tests.cluster.cluster import Cluster, Writer, eventually
-from tests.demo.hosts import MANAGER
+from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.hosts import MANAGER
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
 

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.cluster.cluster import Cluster, Writer, eventually
-from tests.demo.copies import compare_copies
-from tests.lab.guest import Guest
+from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.copies import compare_copies
+from tools.lab.guest import Guest
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
 

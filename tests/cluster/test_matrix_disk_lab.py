@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.cluster.cluster import Cluster, eventually
 from tests.cluster.matrix import HEAD, row
-from tests.demo.hosts import MANAGER, MIB
-from tests.lab.disks import Disk
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.hosts import MANAGER, MIB
+from tools.lab.disks import Disk
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.cluster.cluster import Cluster, Writer, eventually
 from tests.cluster.matrix import HEAD, row
-from tests.demo.hosts import MANAGER
+from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.hosts import MANAGER
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 

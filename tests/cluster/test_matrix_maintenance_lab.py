@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.cluster.cluster import Cluster
 from tests.cluster.matrix import row
+from tools.cluster.cluster import Cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("rows")]
 

@@ -4,9 +4,9 @@ from functools import partial
 
 import pytest
 
-from tests.cluster.cluster import LAYOUT, Cluster, eventually
 from tests.cluster.matrix import HEAD, row
-from tests.demo.hosts import MANAGER
+from tools.cluster.cluster import LAYOUT, Cluster, eventually
+from tools.cluster.hosts import MANAGER
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 

@@ -7,10 +7,10 @@ from functools import partial
 
 import pytest
 
-from tests.cluster.cluster import Cluster, eventually
 from tests.cluster.matrix import HEAD, row
-from tests.demo.hosts import MANAGER
-from tests.lab.guest import Guest
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.hosts import MANAGER
+from tools.lab.guest import Guest
 from vastskyd.model import views
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]

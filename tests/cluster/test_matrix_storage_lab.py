@@ -5,9 +5,9 @@ from functools import partial
 
 import pytest
 
-from tests.cluster.cluster import LAYOUT, Cluster, eventually
 from tests.cluster.matrix import row
-from tests.demo.hosts import MIB
+from tools.cluster.cluster import LAYOUT, Cluster, eventually
+from tools.cluster.hosts import MIB
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 

@@ -4,10 +4,10 @@ from functools import partial
 
 import pytest
 
-from tests.cluster.cluster import LAYOUT, Cluster, eventually
 from tests.cluster.matrix import HEAD, ensure_volumes, row
-from tests.demo.hosts import MANAGER, MIB
-from tests.lab.disks import Disk
+from tools.cluster.cluster import LAYOUT, Cluster, eventually
+from tools.cluster.hosts import MANAGER, MIB
+from tools.lab.disks import Disk
 from vastskyd.kernel.md.arrays import SAFE_MODE_DELAY_S
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("rows")]

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.cluster import Cluster, eventually
 from tests.cluster.conftest import lent
 from tests.cluster.matrix import HEAD
-from tests.demo.hosts import MANAGER
-from tests.lab.guest import Guest
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.hosts import MANAGER
+from tools.lab.guest import Guest
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 ROOT = Path(__file__).resolve().parents[2]

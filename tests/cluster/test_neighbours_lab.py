@@ -7,11 +7,11 @@ from functools import partial
 
 import pytest
 
-from tests.cluster.cluster import Cluster, eventually
-from tests.demo.hosts import MIB
-from tests.lab.disks import Disk
-from tests.lab.guest import Guest
-from tests.lab.guestroot import MASKED_RULES
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.hosts import MIB
+from tools.lab.disks import Disk
+from tools.lab.guest import Guest
+from tools.lab.guestroot import MASKED_RULES
 from vastskyd.model.records import AttachmentState
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]

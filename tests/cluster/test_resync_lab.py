@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.cluster.cluster import Cluster
 from tests.cluster.matrix import row
 from tests.cluster.test_matrix_storage_lab import FEW_SLOTS, RETURN_MOST_BYTES
+from tools.cluster.cluster import Cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("rows")]
 

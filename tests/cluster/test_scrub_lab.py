@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.cluster.cluster import Cluster, Writer, eventually
-from tests.demo.copies import compare_copies
-from tests.demo.hosts import MIB
+from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.copies import compare_copies
+from tools.cluster.hosts import MIB
 from vastskyd.model import views
 from vastskyd.model.jobs import JobState
 from vastskyd.model.segment_layout import GUARD_BYTES

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.cluster import Cluster, eventually
-from tests.lab.download import download
-from tests.lab.guest import Guest
+from tools.cluster.cluster import Cluster, eventually
+from tools.lab.download import download
+from tools.lab.guest import Guest
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
 

@@ -3,9 +3,9 @@ wait when no disk has any."""
 
 import pytest
 
-from tests.cluster.cluster import Cluster, eventually
 from tests.cluster.matrix import SLACK
-from tests.demo.copies import compare_copies
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.copies import compare_copies
 from vastskyd.model import views
 from vastskyd.model.units import MIB
 

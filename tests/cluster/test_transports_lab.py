@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.cluster.cluster import Cluster, Writer, eventually
-from tests.demo.copies import compare_copies
+from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.copies import compare_copies
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
 

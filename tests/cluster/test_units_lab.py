@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.cluster import Cluster, eventually, exposure
 from tests.cluster.matrix import HEAD
-from tests.demo.hosts import MANAGER
-from tests.lab.guest import Guest
+from tools.cluster.cluster import Cluster, eventually, exposure
+from tools.cluster.hosts import MANAGER
+from tools.lab.guest import Guest
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]

@@ -10,8 +10,8 @@ from pathlib import Path
 from tests.cockpit.simulated import SimulatedHost, add_disk
 from tests.cockpit.stage import session_kept, stage
 from tests.sim.cluster import SimCluster
-from tests.sim.fake_disks import FAILING, FakeMedia
 from vastskyd.model.units import GIB
+from vastskyd.simulator.kernel.disks import FAILING, FakeMedia
 
 PORT = 9099
 FURNISH_S = 300

@@ -16,9 +16,6 @@ from typing import Any
 import msgspec
 
 from tests.sim.cluster import CLUSTER, POLICY, Shape, SimCluster
-from tests.sim.fake_disks import FakeMedia
-from tests.sim.faults import DaemonCrash
-from tests.sim.loop import EPOCH_S, SimLoop
 from vastskyd import __version__
 from vastskyd.manager.state.context import Policy
 from vastskyd.model import requests, views
@@ -27,6 +24,9 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.model.records import FailureDomain, Role
 from vastskyd.model.units import GIB
+from vastskyd.simulator.faults import DaemonCrash
+from vastskyd.simulator.kernel.disks import FakeMedia
+from vastskyd.simulator.loop import EPOCH_S, SimLoop
 
 ALL_ROLES = (Role.MANAGER, Role.STORAGE, Role.HEAD)
 MEMBER_ROLES = (Role.STORAGE, Role.HEAD)

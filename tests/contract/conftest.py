@@ -53,7 +53,7 @@ def pytest_asyncio_loop_factories(item: pytest.Item) -> dict[str, LoopFactory]:
     """Simulates time together with the kernel, so that waiting for something that must not happen
     takes no time."""
     if item.path.name in _SIMULATED:
-        simulated: LoopFactory = importlib.import_module("tests.sim.loop").SimLoop
+        simulated: LoopFactory = importlib.import_module("vastskyd.simulator.loop").SimLoop
         return {"simulated": simulated}
     return {"real": asyncio.new_event_loop}
 

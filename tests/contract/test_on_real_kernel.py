@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.guest import Disk, Guest, Result
-from tests.lab.lab import Lab
+from tools.lab.guest import Disk, Guest, Result
+from tools.lab.lab import Lab
 
 ROOT = Path(__file__).parents[2]
 SHIPPED = (

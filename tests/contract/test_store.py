@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.etcd import one_member
-from tests.fakes.store import MemoryStore
 from vastskyd.model.ids import NodeId
 from vastskyd.ports.store import Store
+from vastskyd.simulator.store import MemoryStore
 from vastskyd.store.etcd.gateway import Gateway
 from vastskyd.store.etcd.records import EtcdRecords
 from vastskyd.store.sqlite import SqliteStore

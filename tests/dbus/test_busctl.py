@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from tests.dbus.fake_cluster import EVENTS, STATUS, VOLUMES, FakeCluster
-from tests.demo.hosts import busctl_answer, busctl_call
-from tools.dbus_manual_text import EXAMPLES
+from tools.cluster.hosts import busctl_answer, busctl_call
+from tools.docgen.dbus_manual_text import EXAMPLES
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
 from vastskyd.dbus.server import DbusServer
 from vastskyd.model import requests, views

@@ -5,7 +5,7 @@ from enum import StrEnum
 
 import pytest
 
-from tools.record_docs import docs_of
+from tools.docgen.record_docs import docs_of
 from vastskyd.manager.derived.health import Health
 from vastskyd.model.record import Record
 from vastskyd.model.records import DiskState

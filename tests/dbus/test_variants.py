@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from msgspec import inspect
 
 from tests.dbus.fake_cluster import EVENTS, NODES, STATUS, VOLUMES, job
-from tools.record_docs import all_records
+from tools.docgen.record_docs import all_records
 from vastskyd.dbus.interface_types import ANSWERS
 from vastskyd.dbus.interfaces import INTERFACES, JOB, method_for
 from vastskyd.dbus.variants import empty_value, members, record_in, record_out, signature, unwrap

@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
-from .fixtures import lab_factory, lab_template, module_lab_factory, pytest_runtest_makereport
+from tests.lab.fixtures import (
+    lab_factory,
+    lab_template,
+    module_lab_factory,
+    pytest_runtest_makereport,
+)
 
 __all__ = ["lab_factory", "lab_template", "module_lab_factory", "pytest_runtest_makereport"]

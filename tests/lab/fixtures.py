@@ -13,10 +13,10 @@ from typing import Protocol
 
 import pytest
 
-from .disks import Disk
-from .host import LabError, say
-from .lab import ACTIVE, Lab
-from .template import DEFAULT_MEMORY_MIB, ensure_template
+from tools.lab.disks import Disk
+from tools.lab.host import LabError, say
+from tools.lab.lab import ACTIVE, Lab
+from tools.lab.template import DEFAULT_MEMORY_MIB, ensure_template
 
 PASSED = pytest.StashKey[bool]()
 """Of a test: whether its body came to a good end; for fixtures that clean up after it."""

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from . import lines
-from .disks import MIB, Disk
-from .fixtures import LabFactory
-from .guest import CommandError, Guest
-from .host import LabError, run_host
-from .lab import Lab
-from .lines import Agent
-from .server import parse_hosts
+from tests.lab.fixtures import LabFactory
+from tools.lab import lines
+from tools.lab.disks import MIB, Disk
+from tools.lab.guest import CommandError, Guest
+from tools.lab.host import LabError, run_host
+from tools.lab.lab import Lab
+from tools.lab.lines import Agent
+from tools.lab.server import parse_hosts
 
 pytestmark = pytest.mark.lab
 HOSTS = {"head1": [], "store1": [Disk("d1"), Disk("d2", 64 * MIB)], "store2": [Disk("d1")]}
@@ -213,7 +213,7 @@ def test_a_host_whose_systemd_freezes_at_boot_is_booted_once_more(
     """That is the emulator's doing, and no test's. Twice in a row it is somebody's."""
     guest = lab["store2"]
     guest.kill()
-    monkeypatch.setattr("tests.lab.guest.FROZEN", "NOTICE: frozen")
+    monkeypatch.setattr("tools.lab.guest.FROZEN", "NOTICE: frozen")
     connect, tries = guest.connect_agent, []
 
     def freezes(timeout_s: float) -> Agent:

@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.sim import loop
 from vastskyd.manager.change_queue import ChangeQueue
 from vastskyd.model.errors import ConflictError, UnreachableError
+from vastskyd.simulator import loop
 
 
 class Book:

@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tests.bench import scale
-from tests.bench.scale import Bench, disk_id, fill, report_of
+from tools.bench import scale
+from tools.bench.scale import Bench, disk_id, fill, report_of
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model import peer_requests, requests
 from vastskyd.model.desired_state import LegSpec, NodeDesiredState

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.fakes.store import MemoryStore
 from vastskyd.manager.derived.desired_state_builder import desired_states
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
@@ -49,6 +48,7 @@ from vastskyd.model.reported_state import (
     VolumeStatus,
 )
 from vastskyd.model.units import MIB
+from vastskyd.simulator.store import MemoryStore
 
 HEAD = NodeId("h")
 VOLUME = VolumeId("a" * 24)

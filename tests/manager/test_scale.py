@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.bench.scale import COPIES, DISKS, LENGTH_BYTES, Bench, fill, report_of, with_news
+from tools.bench.scale import COPIES, DISKS, LENGTH_BYTES, Bench, fill, report_of, with_news
 from vastskyd.manager.state import pending_volumes
 from vastskyd.manager.state.context import Policy
 from vastskyd.model import peer_requests, requests

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.bench.scale import Bench, MeasuredLoop, StatesInFiles, fill
 from tests.metrics.scraping import OPENMETRICS, Scrape, parsed
+from tools.bench.scale import Bench, MeasuredLoop, StatesInFiles, fill
 from vastskyd.manager.derived.metrics import cluster_metrics
 from vastskyd.metrics.collector import Collector
 from vastskyd.metrics.pace import paced

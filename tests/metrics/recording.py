@@ -11,7 +11,7 @@ import pytest
 
 from tests.metrics.scraping import Labels, Scraper
 from tests.sim.cluster import SimCluster
-from tests.sim.loop import EPOCH_S
+from vastskyd.simulator.loop import EPOCH_S
 
 RULES = Path(__file__).resolve().parents[2] / "docs/metrics/alerts.yaml"
 INTERVAL_S = 30

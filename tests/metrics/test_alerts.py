@@ -11,9 +11,6 @@ import pytest
 from tests.metrics.recording import RULES, Recording, promtool
 from tests.metrics.scraping import Scraper
 from tests.sim.cluster import SimCluster
-from tests.sim.fake_array import FakeArray
-from tests.sim.fake_disks import FAILING
-from tests.sim.loop import EPOCH_S
 from tests.sim.test_cluster import attached, legs_on, simulate
 from tests.sim.test_recover import lose
 from vastskyd.model import requests
@@ -27,6 +24,9 @@ from vastskyd.model.certificates import (
 )
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.array import FakeArray
+from vastskyd.simulator.kernel.disks import FAILING
+from vastskyd.simulator.loop import EPOCH_S
 
 pytestmark = pytest.mark.skipif(which("promtool") is None, reason="needs Debian's prometheus")
 

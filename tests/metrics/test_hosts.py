@@ -8,13 +8,13 @@ from tests.metrics.catalogue import BY_HOST, METRICS
 from tests.metrics.recording import promtool
 from tests.metrics.scraping import Scrape, Scraper, get_text
 from tests.sim.cluster import TOGETHER, SimCluster
-from tests.sim.loop import EPOCH_S
 from tests.sim.test_cluster import attached, simulate
 from vastskyd.model import requests
 from vastskyd.model.certificates import NoteCertificates, ShownCertificate, Validity
 from vastskyd.model.ids import NodeId
 from vastskyd.model.records import CaChange
 from vastskyd.ports.block_counters import BlockCounters
+from vastskyd.simulator.loop import EPOCH_S
 
 IO = BlockCounters(
     reads=1, read_bytes=4096, read_s=0.5, writes=2, written_bytes=8192, write_s=0.25, in_flight=3,

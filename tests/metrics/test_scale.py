@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.bench.scale import Bench, MeasuredLoop
 from tests.metrics.large_cluster import by_health, leave, run, scrape, scraped
 from tests.metrics.test_hosts import IO, of
+from tools.bench.scale import Bench, MeasuredLoop
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.metrics import SERIES_MAX
 from vastskyd.model.views import LocalVolume

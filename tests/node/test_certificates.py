@@ -11,7 +11,6 @@ import msgspec
 import pytest
 from cryptography import x509
 
-from tests.fakes.store import MemoryStore
 from tests.node.cluster_managers import known_managers
 from tests.peers.lab import (
     BOUND_S,
@@ -62,6 +61,7 @@ from vastskyd.peers.ca import (
     shown_by,
 )
 from vastskyd.ports.host import Clock
+from vastskyd.simulator.store import MemoryStore
 
 YEAR_S = 365 * DAY_S
 

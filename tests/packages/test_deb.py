@@ -1,5 +1,5 @@
 """The Debian packages as they are built: what lintian says, what is in which, and what they do to a
-host that is upgraded. What they do when they are installed is shown in guests, by tests/demo."""
+host that is upgraded. test_installed_lab.py installs them in a guest."""
 
 import gzip
 import io
@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.packages.built import Package, documents, documents_named, read_deb, tool, with_pages
-from tools.dbus_docs import ARGUMENTS
+from tools.docgen.dbus_docs import ARGUMENTS
 from vastskyd.dbus.interfaces import INTERFACES
 
 ROOT = Path(__file__).resolve().parents[2]

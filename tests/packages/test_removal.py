@@ -1,5 +1,5 @@
 """What the maintainer scripts do to a host, which is a directory here: above all, what keeps the
-package from being removed while its host serves the cluster. In a guest tests/demo removes it."""
+package from being removed while its host serves the cluster. See also test_installed_lab.py."""
 
 import os
 import subprocess

@@ -17,9 +17,8 @@ import click
 from msgspec import inspect
 
 from tests.fakes.addresses import FakeAddresses
-from tests.sim import loop
 from tests.sim.cluster import CLUSTER, TOGETHER, SimCluster
-from tools.json_types import type_word
+from tools.docgen.json_types import type_word
 from vastskyd.cli.main import main as vastskyctl
 from vastskyd.config.settings import ALLOWED_VALUES, Config
 from vastskyd.kernel.clock import SystemClock
@@ -33,6 +32,7 @@ from vastskyd.model.records import Role
 from vastskyd.model.units import MIB
 from vastskyd.node import bootstrap
 from vastskyd.node.credentials import Credentials
+from vastskyd.simulator import loop
 from vastskyd.store.sqlite import SqliteStore
 
 ADDRESS = "10.0.0.1"

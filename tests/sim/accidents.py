@@ -10,9 +10,6 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fake_disks import FAILING, WELL, FakeMedia
-from tests.sim.fake_kernel import FakeHost
-from tests.sim.faults import Fault, FaultKind
 from tests.sim.odd_accidents import (
     disk_cannot_be_looked_at,
     disks_cannot_be_listed,
@@ -20,6 +17,9 @@ from tests.sim.odd_accidents import (
 )
 from tests.sim.planned_absences import host_in_maintenance
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind
+from vastskyd.simulator.kernel.disks import FAILING, WELL, FakeMedia
+from vastskyd.simulator.kernel.host import FakeHost
 
 HOUR_S = 3600.0
 # Shorter than any patience, as a reboot takes, past the delay of rebuilds, and for long.

@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass, field
 
-from tests.sim.world import DaemonPorts, World
 from vastskyd.model import device_names
 from vastskyd.model.desired_state import Endpoint
 from vastskyd.model.device_names import LegName, PathName, VolumeDeviceName
@@ -11,6 +10,7 @@ from vastskyd.model.records import Encryption, Role
 from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.transport import Export, ExportServer
+from vastskyd.simulator.world import DaemonPorts, World
 
 HEAD = NodeId("head")
 PORT = 10900

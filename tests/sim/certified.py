@@ -8,10 +8,6 @@ from typing import Any
 import msgspec
 
 from tests.sim.cluster import OpenIssuer, SimCluster
-from tests.sim.fake_peers import SimPeers
-from tests.sim.faults import Door
-from tests.sim.loop import EPOCH_S
-from tests.sim.world import DaemonPorts
 from vastskyd.manager.certificates import Certifier
 from vastskyd.manager.service import Manager
 from vastskyd.model import peer_requests
@@ -29,6 +25,10 @@ from vastskyd.node.certificate_renewal import Certificates, Changed
 from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Handler
+from vastskyd.simulator.faults import Door
+from vastskyd.simulator.loop import EPOCH_S
+from vastskyd.simulator.peers import SimPeers
+from vastskyd.simulator.world import DaemonPorts
 
 YEAR_S = 365 * DAY_S
 

@@ -4,12 +4,12 @@ import asyncio
 import random
 from functools import partial
 
-from tests.sim import loop
 from tests.sim.storm import CALM_S, GRAINS, LIMIT_S, NAMES, Storm, carry_out
 from vastskyd.model import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
+from vastskyd.simulator import loop
 
 CLONES = ("a", "b")
 

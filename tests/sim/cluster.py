@@ -13,18 +13,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from tests.fakes.store import MemoryStore
-from tests.sim.blocks import IoError, PowerLostError
-from tests.sim.fake_array import FakeArray
-from tests.sim.fake_disks import FakeMedia
-from tests.sim.fake_dm import DmBlock
-from tests.sim.fake_nbd import NbdBlock
-from tests.sim.fake_pool import ThinTable
-from tests.sim.faults import FaultPlan
-from tests.sim.loop import EPOCH_S
 from tests.sim.refusals import is_documented
 from tests.sim.snapshots import Snapshots
-from tests.sim.world import DaemonPorts, World
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
 from vastskyd.manager.state.context import Policy
 from vastskyd.model import peer_requests, requests, views
@@ -52,6 +42,16 @@ from vastskyd.model.records import (
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.units import GRAIN_BYTES, MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
+from vastskyd.simulator.faults import FaultPlan
+from vastskyd.simulator.kernel.array import FakeArray
+from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
+from vastskyd.simulator.kernel.disks import FakeMedia
+from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.nbd import NbdBlock
+from vastskyd.simulator.kernel.pool import ThinTable
+from vastskyd.simulator.loop import EPOCH_S
+from vastskyd.simulator.store import MemoryStore
+from vastskyd.simulator.world import DaemonPorts, World
 
 T = TypeVar("T")
 

@@ -11,16 +11,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from tests.contract.world import Served
-from tests.sim import fake_pool
-from tests.sim.blocks import Bio, Block, IoError, Op, Patch, pieces
-from tests.sim.fake_array import FakeArray
-from tests.sim.fake_disks import DiskBlock, FakeMedia
-from tests.sim.fake_dm import DmBlock
-from tests.sim.fake_kernel import UDEV_S, FakeHost
-from tests.sim.fake_pool import FakePool
 from tests.sim.refusing import refuse_writes
-from tests.sim.world import World
-from tests.sim.write_cache import WriteCache
 from vastskyd.model.desired_state import Endpoint
 from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.disk_metadata import SLOT_OFFSETS_BYTES
@@ -31,6 +22,15 @@ from vastskyd.model.units import GRAIN_BYTES, MIB
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Kernel
 from vastskyd.ports.transport import Export, ExportServer, Target
+from vastskyd.simulator.kernel import pool as fake_pool
+from vastskyd.simulator.kernel.array import FakeArray
+from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, Op, Patch, pieces
+from vastskyd.simulator.kernel.disks import DiskBlock, FakeMedia
+from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.host import UDEV_S, FakeHost
+from vastskyd.simulator.kernel.pool import FakePool
+from vastskyd.simulator.kernel.write_cache import WriteCache
+from vastskyd.simulator.world import World
 
 SEED = 1
 HEAD = NodeId("head1")

@@ -3,11 +3,11 @@
 import asyncio
 import contextlib
 
-from tests.sim import loop
 from tests.sim.storm import CALM_S, LIMIT_S, NAMES, STORM_S, Storm
 from vastskyd.model import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
+from vastskyd.simulator import loop
 
 
 class LossyStorm(Storm):

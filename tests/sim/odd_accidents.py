@@ -4,7 +4,7 @@ listed, one or all."""
 import asyncio
 from typing import TYPE_CHECKING
 
-from tests.sim.faults import Fault, FaultKind
+from vastskyd.simulator.faults import Fault, FaultKind
 
 if TYPE_CHECKING:
     from tests.sim.accidents import Accidents

@@ -1,7 +1,7 @@
 """A disk that works, and refuses writes by an error of its own."""
 
-from tests.sim.fake_disks import FakeMedia
 from vastskyd.model.units import GRAIN_BYTES
+from vastskyd.simulator.kernel.disks import FakeMedia
 
 
 def refuse_writes(media: FakeMedia, first_grain: int) -> None:

@@ -11,7 +11,7 @@ import random
 from collections import Counter
 from enum import StrEnum
 
-from tests.sim import loop, survey
+from tests.sim import survey
 from tests.sim.accidents import BOUNDED, DISK_BYTES, HOUR_S, KINDS, Accidents
 from tests.sim.cluster import (
     APART,
@@ -22,7 +22,6 @@ from tests.sim.cluster import (
     kept_apart,
     with_managers,
 )
-from tests.sim.fake_disks import FakeMedia
 from tests.sim.storm import GRAINS, carry_out, next_request
 from vastskyd.manager.state.context import Policy
 from vastskyd.model import requests
@@ -30,6 +29,8 @@ from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, Vasts
 from vastskyd.model.ids import NodeId
 from vastskyd.model.records import Disk, DiskState, Encryption, Layout, Volume
 from vastskyd.model.units import MIB
+from vastskyd.simulator import loop
+from vastskyd.simulator.kernel.disks import FakeMedia
 
 NAMES = ("u", "v", "w")
 CALM_S = 300.0

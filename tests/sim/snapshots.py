@@ -7,11 +7,11 @@ when it was asked for, and at most what was written when it was made.
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from tests.sim.blocks import Bio, Op
-from tests.sim.fake_dm import DmBlock
 from vastskyd.model import requests
 from vastskyd.model.device_names import snapshot_dm_name
 from vastskyd.model.jobs import Job, JobState
+from vastskyd.simulator.kernel.blocks import Bio, Op
+from vastskyd.simulator.kernel.dm import DmBlock
 
 if TYPE_CHECKING:
     from tests.sim.cluster import SimCluster

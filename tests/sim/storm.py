@@ -8,9 +8,7 @@ import asyncio
 import random
 from functools import partial
 
-from tests.sim import loop
 from tests.sim.cluster import APART, TOGETHER, SimCluster, kept_apart, with_managers
-from tests.sim.faults import Fault, FaultKind, RandomFaults
 from tests.sim.survey import Watch
 from vastskyd.model import requests
 from vastskyd.model.errors import VastskyError
@@ -18,6 +16,8 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.model.records import Encryption, Layout, Transport, VolumeState
 from vastskyd.model.units import MIB, format_size
+from vastskyd.simulator import loop
+from vastskyd.simulator.faults import Fault, FaultKind, RandomFaults
 
 STORM_S = 60.0
 CALM_S = 300.0

@@ -4,7 +4,6 @@ import asyncio
 from collections import Counter
 
 from tests.sim.cluster import SimCluster, data_grain, extents_on
-from tests.sim.fake_disks import FakeMedia
 from vastskyd.model import requests, views
 from vastskyd.model.device_names import VolumeDeviceName
 from vastskyd.model.ids import ExtentId
@@ -20,6 +19,7 @@ from vastskyd.model.records import (
     Volume,
 )
 from vastskyd.model.units import GRAIN_BYTES
+from vastskyd.simulator.kernel.disks import FakeMedia
 
 LOOK_EVERY_S = 5.0
 # Within that time status must have followed what happened.

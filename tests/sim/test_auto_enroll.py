@@ -9,7 +9,6 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import TUNING, SimCluster
-from tests.sim.fake_disks import FAILING, DiskBlock, FakeMedia, empty_slots
 from tests.sim.test_cluster import simulate
 from vastskyd.manager.rules.disk_discovery import TRIES_MAX
 from vastskyd.model import requests, views
@@ -21,6 +20,7 @@ from vastskyd.model.events import Event
 from vastskyd.model.ids import ClusterId, DiskId, NodeId
 from vastskyd.model.jobs import JobKind, JobState
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.disks import FAILING, DiskBlock, FakeMedia, empty_slots
 
 PATTERN = "/dev/disk/by-id/new-*"
 PATH = "/dev/disk/by-id/new-1"

@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.loop import UnseenError
 from tests.sim.test_cluster import simulate
 from vastskyd.manager.rules import reconcile
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.simulator.loop import UnseenError
 
 
 def test_the_other_rules_go_on_and_status_says_so(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,14 +5,14 @@ import random
 
 import pytest
 
-from tests.sim import loop
 from tests.sim.certified import CertifiedCluster
 from tests.sim.cluster import TOGETHER
-from tests.sim.faults import FaultKind, RandomFaults
 from vastskyd.model import requests
 from vastskyd.model.certificates import CA_LIFE_S, NODE_LIFE_S
 from vastskyd.model.ids import NodeId
 from vastskyd.model.records import CaStep
+from vastskyd.simulator import loop
+from vastskyd.simulator.faults import FaultKind, RandomFaults
 
 LIMIT_S = 20_000.0
 CALM_S = 900.0

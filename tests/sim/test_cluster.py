@@ -6,15 +6,15 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from tests.sim import loop
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster, data_grain
-from tests.sim.faults import Fault, FaultKind, FaultPlan, NoFaults, ScriptedFaults
 from vastskyd.model import requests, views
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.jobs import JobState
 from vastskyd.model.records import DiskState, Encryption, Role, Transport
 from vastskyd.model.units import MIB
+from vastskyd.simulator import loop
+from vastskyd.simulator.faults import Fault, FaultKind, FaultPlan, NoFaults, ScriptedFaults
 
 LIMIT_S = 3600.0
 

@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.sim import loop
 from tests.sim.cluster import SimCluster
 from tests.sim.test_cluster import attached, simulate
 from vastskyd.manager.commands import dispatch
@@ -11,6 +10,7 @@ from vastskyd.model.errors import ConflictError, ExistsError, InvalidError, NoSp
 from vastskyd.model.ids import JobId, NodeId
 from vastskyd.model.jobs import Job, JobKind, JobState
 from vastskyd.model.units import MIB
+from vastskyd.simulator import loop
 
 CREATE = requests.CreateVolume(name="v", size_bytes=24 * MIB, asked_by="root on h1")
 

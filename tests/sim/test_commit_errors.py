@@ -5,10 +5,10 @@ from dataclasses import dataclass
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.faults import Fault, FaultKind
 from tests.sim.test_cluster import at_the_end, attached, simulate
 from tests.sim.test_returning_legs import host_of, segment
 from vastskyd.model.errors import ConflictError
+from vastskyd.simulator.faults import Fault, FaultKind
 
 
 @dataclass

@@ -5,11 +5,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.fakes.store import MemoryStore
-from tests.sim import loop
 from tests.sim.cluster import OpenIssuer, SimCluster
 from tests.sim.test_cluster import simulate
-from tests.sim.world import World
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
 from vastskyd.manager.state.context import Policy
@@ -20,6 +17,9 @@ from vastskyd.model.manager_records import Generation
 from vastskyd.model.record import Record
 from vastskyd.model.records import Cluster, Node, Role
 from vastskyd.model.units import MIB
+from vastskyd.simulator import loop
+from vastskyd.simulator.store import MemoryStore
+from vastskyd.simulator.world import World
 
 NODE = NodeId("m")
 

@@ -6,9 +6,9 @@ from collections import Counter
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.faults import Door, Step
 from tests.sim.test_cluster import simulate
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Door, Step
 
 COPIES = 2
 

@@ -16,8 +16,6 @@ from tests.sim.cluster import (
     Shape,
     SimCluster,
 )
-from tests.sim.fake_disks import FAILING, FakeMedia
-from tests.sim.faults import Fault, FaultKind, NoFaults, ScriptedFaults
 from tests.sim.put_away import (
     BEGUN_S,
     GRAINS,
@@ -43,6 +41,8 @@ from vastskyd.model import requests
 from vastskyd.model.ids import NodeId
 from vastskyd.model.jobs import JobKind
 from vastskyd.model.records import FailureDomain
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
+from vastskyd.simulator.kernel.disks import FAILING, FakeMedia
 
 # --- it heals ---------------------------------------------------------------------------------
 

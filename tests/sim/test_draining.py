@@ -6,7 +6,6 @@ from functools import partial
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fake_disks import FakeMedia
 from tests.sim.test_cluster import at_the_end, attached, legs_on, simulate
 from tests.sim.test_failing_disks import Redundancy, is_of_one_size
 from tests.sim.test_matrix import SPREAD, _is_ok, _says, media_of
@@ -17,6 +16,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.jobs import Job, JobState
 from vastskyd.model.records import DiskState
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.disks import FakeMedia
 
 HEAD = "h1"
 DISK = "s1:/dev/disk/by-id/s1-0"

@@ -11,9 +11,6 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, REBUILD_DELAY_S, SimCluster
-from tests.sim.fake_array import FakeArray
-from tests.sim.fake_disks import FAILING, WELL, FakeMedia
-from tests.sim.faults import Fault, FaultKind, NoFaults, ScriptedFaults
 from tests.sim.survey import Watch
 from tests.sim.test_cluster import SMALL, Recorder, at_the_end, attached, legs_on, simulate
 from tests.sim.test_matrix import SPREAD, _is_ok, _says, media_of
@@ -25,6 +22,9 @@ from vastskyd.model.records import DiskState, SmartHealth
 from vastskyd.model.smart import SmartLimits
 from vastskyd.model.units import MIB
 from vastskyd.ports.md import MemberState
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
+from vastskyd.simulator.kernel.array import FakeArray
+from vastskyd.simulator.kernel.disks import FAILING, WELL, FakeMedia
 
 HEAD = "h1"
 FOUND_S = 45.0

@@ -5,10 +5,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.sim import by_hand, loop
-from tests.sim.blocks import IoError, PowerLostError
+from tests.sim import by_hand
 from tests.sim.by_hand import UUID, Stack
-from tests.sim.world import World
 from vastskyd.model import device_names
 from vastskyd.model.errors import (
     BusyError,
@@ -22,6 +20,9 @@ from vastskyd.model.units import KIB, MIB
 from vastskyd.ports.devicemapper import PathCondition
 from vastskyd.ports.md import MdArray, MemberState
 from vastskyd.ports.transport import Export
+from vastskyd.simulator import loop
+from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
+from vastskyd.simulator.world import World
 
 
 def sim(test: Callable[[Stack], Awaitable[None]], copies: int = 2, seed: int = 1) -> World:

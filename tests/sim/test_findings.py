@@ -6,7 +6,6 @@ import pytest
 
 from tests.sim.accidents import Plots
 from tests.sim.cluster import SimCluster
-from tests.sim.faults import Fault, FaultKind
 from tests.sim.test_cluster import at_the_end, attached, health, legs_on, simulate
 from tests.sim.test_matrix import media_of
 from vastskyd.head.connections import retry_pause_s
@@ -16,6 +15,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.jobs import JobState
 from vastskyd.model.records import DiskState
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind
 
 
 def test_a_volume_that_waits_for_its_leg_is_detached_once_the_leg_is_back() -> None:

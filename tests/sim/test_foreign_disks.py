@@ -6,7 +6,6 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fake_disks import FakeMedia
 from tests.sim.test_cluster import simulate
 from vastskyd.model import requests, views
 from vastskyd.model.disk_metadata_codec import encode
@@ -15,6 +14,7 @@ from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.jobs import JobState
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.disks import FakeMedia
 
 PATH = "/dev/disk/by-id/extra"
 ENROL = requests.EnrolDisk(node=NodeId("s1"), path=PATH)

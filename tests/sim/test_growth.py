@@ -7,7 +7,6 @@ import pytest
 
 from tests.sim.accidents import Plots
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.faults import Fault, FaultKind
 from tests.sim.test_cluster import at_the_end, attached, simulate
 from tests.sim.test_recover import lose, recover
 from vastskyd.model import requests
@@ -15,6 +14,7 @@ from vastskyd.model.errors import ConflictError, DeviceError, ExistsError, NoSpa
 from vastskyd.model.jobs import JobState
 from vastskyd.model.records import DiskState, Layout
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind
 
 HEAD, OTHER = "h2", "h1"
 BEFORE, AFTER = 40 * MIB, 72 * MIB

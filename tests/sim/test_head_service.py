@@ -6,12 +6,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.sim import loop
-from tests.sim.blocks import PowerLostError
 from tests.sim.by_hand import HEAD, Stack
-from tests.sim.fake_dm import DmBlock
-from tests.sim.fake_kernel import FakeHost
-from tests.sim.world import World
 from vastskyd.head.observer import observe
 from vastskyd.head.planning.observed import kernel_name
 from vastskyd.head.service import HeadRole
@@ -19,6 +14,11 @@ from vastskyd.model.desired_state import HeadDesiredState
 from vastskyd.model.device_names import LegName, is_wreck
 from vastskyd.model.errors import NotFoundError
 from vastskyd.ports.devicemapper import MultipathStatus
+from vastskyd.simulator import loop
+from vastskyd.simulator.kernel.blocks import PowerLostError
+from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.host import FakeHost
+from vastskyd.simulator.world import World
 
 NOBODYS = HeadDesiredState()
 LEG_TIMEOUT_S = 3.0

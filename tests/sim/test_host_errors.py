@@ -6,13 +6,13 @@ from dataclasses import dataclass
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.faults import Fault, FaultKind
 from tests.sim.test_cluster import simulate
 from tests.sim.test_foreign_disks import ENROL, PATH, plugged_in
 from vastskyd.model import requests
 from vastskyd.model.ids import NodeId
 from vastskyd.model.jobs import Job, JobState
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind
 
 ATTACH = requests.AttachVolume(volume="v", head=NodeId("h2"))
 DETACH = requests.DetachVolume(volume="v")

@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster
-from tests.sim.faults import Fault, FaultKind, FaultPlan, NoFaults, ScriptedFaults
 from tests.sim.test_cluster import SMALL, Recorder, at_the_end, attached, simulate
 from tests.sim.test_copies import made_of, released
 from vastskyd.model import requests
@@ -13,6 +12,7 @@ from vastskyd.model.errors import ConflictError
 from vastskyd.model.jobs import JobState
 from vastskyd.model.records import Layout
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind, FaultPlan, NoFaults, ScriptedFaults
 
 RAID1, MIRROR, LINEAR = Layout.RAID1, Layout.MIRROR, Layout.LINEAR
 SOME = 6

@@ -7,12 +7,12 @@ import random
 
 import pytest
 
-from tests.sim import loop
 from tests.sim.cluster import THREE_MANAGERS, SimCluster
 from tests.sim.storm import GRAINS, carry_out, next_request
 from vastskyd.model import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.units import MIB
+from vastskyd.simulator import loop
 
 HOUR_S = 3600.0
 UNDECIDED_MOST_S = 10.0

@@ -15,13 +15,13 @@ from tests.sim.cluster import (
     Shape,
     SimCluster,
 )
-from tests.sim.fake_disks import FAILING, FakeMedia
 from tests.sim.survey import Watch
 from tests.sim.test_cluster import at_the_end, attached, legs_on, simulate
 from vastskyd.model import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.disks import FAILING, FakeMedia
 
 # Until a silent host is missed, by the heartbeats and by the head; then status has 5 s.
 NOTICED_S = LEG_TIMEOUT_S + 4.0

@@ -7,8 +7,6 @@ import pytest
 
 from tests.sim.accidents import Plots
 from tests.sim.cluster import LEG_TIMEOUT_S, RACKED, RACKS, REBUILD_DELAY_S, SimCluster
-from tests.sim.fake_disks import FakeMedia
-from tests.sim.faults import Fault, FaultKind, NoFaults, ScriptedFaults
 from tests.sim.storm import Weather, carry_out, next_request
 from tests.sim.survey import Watch
 from tests.sim.test_cluster import (
@@ -28,6 +26,8 @@ from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.jobs import JobState
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
+from vastskyd.simulator.kernel.disks import FakeMedia
 
 
 def spread() -> SimCluster:

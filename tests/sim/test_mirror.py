@@ -6,13 +6,13 @@ import pytest
 
 from tests.sim import storm
 from tests.sim.cluster import SimCluster
-from tests.sim.fake_disks import FakeMedia
-from tests.sim.fake_dm import DmBlock
-from tests.sim.fake_mirror import FakeMirror
 from tests.sim.test_cluster import simulate
 from tests.sim.test_returning_legs import GRAINS, content, host_of, segment, written
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.records import Layout
+from vastskyd.simulator.kernel.disks import FakeMedia
+from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.mirror import FakeMirror
 
 
 class Mirrored(SimCluster):

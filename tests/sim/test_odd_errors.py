@@ -6,16 +6,16 @@ import logging
 
 import pytest
 
-from tests.sim import loop
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.faults import Fault, FaultKind
-from tests.sim.loop import UnseenError
 from tests.sim.test_cluster import attached, simulate
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.errors import DeviceError, FailedError
 from vastskyd.ports import watchdog
 from vastskyd.ports.unexpected_errors import PLACES_MOST, SAY_AGAIN_S, ErrorLog, as_vastsky_error
 from vastskyd.ports.watchdog import Watchdog
+from vastskyd.simulator import loop
+from vastskyd.simulator.faults import Fault, FaultKind
+from vastskyd.simulator.loop import UnseenError
 
 # A loop asks each of these again and again.
 POINTS = {

@@ -2,9 +2,7 @@
 
 import msgspec
 
-from tests.sim import loop
 from tests.sim.test_commits import NODE, FullStore, with_manager
-from tests.sim.world import World
 from vastskyd.manager.service import Manager
 from vastskyd.model import peer_requests
 from vastskyd.model.desired_state import HeadDesiredState, NodeDesiredState, StorageDesiredState
@@ -21,6 +19,8 @@ from vastskyd.model.reported_state import (
 )
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.managers import Managers
+from vastskyd.simulator import loop
+from vastskyd.simulator.world import World
 
 VOLUME = VolumeId("a" * 24)
 

@@ -1,13 +1,13 @@
 """Heads that have copies themselves: md reads from these alone, as long as they are there."""
 
 from tests.sim.cluster import Shape, SimCluster
-from tests.sim.fake_array import FakeArray
-from tests.sim.fake_dm import DmBlock
 from tests.sim.test_cluster import at_the_end, attached, simulate
 from tests.sim.test_returning_legs import host_of
 from vastskyd.model import requests
 from vastskyd.model.device_names import LegName
 from vastskyd.model.records import Role
+from vastskyd.simulator.kernel.array import FakeArray
+from vastskyd.simulator.kernel.dm import DmBlock
 
 BOTH = (Role.STORAGE, Role.HEAD)
 SHAPE: Shape = {"m": ((Role.MANAGER,), 0), **dict.fromkeys("abc", (BOTH, 1))}

@@ -3,11 +3,11 @@
 import asyncio
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fake_disks import FakeMedia
-from tests.sim.fake_kernel import UDEV_S
 from tests.sim.test_cluster import simulate
 from vastskyd.model import requests, views
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.disks import FakeMedia
+from vastskyd.simulator.kernel.host import UDEV_S
 
 PATH = "/dev/disk/by-id/extra"
 

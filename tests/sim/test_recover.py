@@ -5,13 +5,13 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, Shape, SimCluster
-from tests.sim.faults import Fault, FaultKind, ScriptedFaults
 from tests.sim.test_cluster import at_the_end, attached, health, simulate, writing
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model import requests, views
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.records import AttachmentState, Encryption, LegState, Transport
+from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 
 
 async def lose(cluster: SimCluster, *, damaged: bool = False) -> ClusterState:

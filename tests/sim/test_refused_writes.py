@@ -4,11 +4,11 @@ committed."""
 import asyncio
 
 from tests.sim.cluster import Shape, SimCluster
-from tests.sim.fake_array import FakeArray
 from tests.sim.refusing import refuse_writes
 from tests.sim.test_cluster import attached, health, simulate
 from vastskyd.model.records import LegState, Role
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.array import FakeArray
 
 # The manager's host has no part in the data.
 HOSTS: Shape = {

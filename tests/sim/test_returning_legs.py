@@ -7,13 +7,13 @@ import re
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, SimCluster, data_grain
-from tests.sim.fake_array import FakeArray
 from tests.sim.test_cluster import simulate
 from vastskyd.model import requests, views
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.records import Segment
 from vastskyd.model.units import MIB
 from vastskyd.ports.md import MemberState
+from vastskyd.simulator.kernel.array import FakeArray
 
 GRAINS = 16
 SLOW = replace(POLICY, sync_rate_max_kib_s=1024)  # a grain a second

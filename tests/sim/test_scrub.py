@@ -5,15 +5,15 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from tests.sim import loop
 from tests.sim.cluster import POLICY, TUNING, SimCluster, data_grain
-from tests.sim.fake_array import FakeArray
-from tests.sim.fake_disks import FakeMedia
 from vastskyd.model import requests, views
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.jobs import Job, JobKind, JobState
 from vastskyd.model.units import MIB
+from vastskyd.simulator import loop
+from vastskyd.simulator.kernel.array import FakeArray
+from vastskyd.simulator.kernel.disks import FakeMedia
 
 LIMIT_S = 4000.0
 VOLUME_GRAINS = 40

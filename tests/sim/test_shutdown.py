@@ -5,15 +5,15 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.sim import loop
-from tests.sim.blocks import PowerLostError
 from tests.sim.by_hand import Stack
-from tests.sim.fake_dm import DmBlock
-from tests.sim.world import World
 from vastskyd.head.shutdown import AT_MOST_S, GENTLY_S, HeadShutdown
 from vastskyd.model.device_names import is_wreck
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.md import MemberState
+from vastskyd.simulator import loop
+from vastskyd.simulator.kernel.blocks import PowerLostError
+from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.world import World
 
 USER = "opened by tail (pid 9)"
 

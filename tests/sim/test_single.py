@@ -8,8 +8,6 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import ALONE, POLICY, REBUILD_DELAY_S, SimCluster
-from tests.sim.fake_disks import FAILING, DiskBlock, FakeMedia
-from tests.sim.faults import Fault, FaultKind, NoFaults, ScriptedFaults
 from tests.sim.survey import Watch
 from tests.sim.test_cluster import SMALL, Recorder, simulate
 from tests.sim.test_failing_disks import Redundancy, is_of_one_size
@@ -21,6 +19,8 @@ from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.records import FailureDomain, LegState, Role
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
+from vastskyd.simulator.kernel.disks import FAILING, DiskBlock, FakeMedia
 
 ME = "n1"
 ALL = "the copies of all volumes are on one host, n1: they are lost with it"

@@ -3,12 +3,12 @@
 import asyncio
 import random
 
-from tests.sim import loop
-from tests.sim.fake_disks import FAILING, WELL
-from tests.sim.loop import SimClock
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import DiskId
 from vastskyd.model.records import SmartHealth, SmartReading
+from vastskyd.simulator import loop
+from vastskyd.simulator.kernel.disks import FAILING, WELL
+from vastskyd.simulator.loop import SimClock
 from vastskyd.storage.smart_monitor import SmartMonitor
 
 ONE, TWO = DiskId("1" * 16), DiskId("2" * 16)

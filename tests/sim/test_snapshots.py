@@ -7,7 +7,6 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.faults import Fault, FaultKind, ScriptedFaults
 from tests.sim.test_cluster import at_the_end, attached, simulate, writing
 from tests.sim.test_recover import lose, recover
 from vastskyd.manager.commands import snapshots
@@ -23,6 +22,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.jobs import JobState
 from vastskyd.model.records import Layout
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 
 HEAD, OTHER = "h2", "h1"
 GRAINS = 40

@@ -6,10 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import LEG_TIMEOUT_S, POLICY, SimCluster
-from tests.sim.fake_disks import FAILING
 from tests.sim.test_cluster import at_the_end, attached, simulate
 from vastskyd.model import requests, views
 from vastskyd.model.records import SmartHealth, SmartReading
+from vastskyd.simulator.kernel.disks import FAILING
 
 
 def test_a_head_says_why_writes_wait_while_the_manager_is_away() -> None:

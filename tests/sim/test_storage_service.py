@@ -6,9 +6,6 @@ from collections.abc import Awaitable, Callable
 import msgspec
 import pytest
 
-from tests.sim import loop
-from tests.sim.fake_kernel import FakeHost
-from tests.sim.world import World
 from vastskyd.model.desired_state import (
     DiskSpec,
     ExportServerSpec,
@@ -31,6 +28,9 @@ from vastskyd.model.reported_state import (
 )
 from vastskyd.model.units import MIB
 from vastskyd.ports.transport import Export, ExportServer
+from vastskyd.simulator import loop
+from vastskyd.simulator.kernel.host import FakeHost
+from vastskyd.simulator.world import World
 from vastskyd.storage.service import StorageRole
 
 CLUSTER = ClusterId("c" * 16)

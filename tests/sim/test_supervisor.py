@@ -7,9 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.sim import loop
 from tests.sim.cluster import CLUSTER, OpenIssuer
-from tests.sim.loop import SimClock
 from vastskyd.config.settings import Config
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import Policy
@@ -26,6 +24,8 @@ from vastskyd.model.records import Cluster, Node, Role
 from vastskyd.model.units import MIB
 from vastskyd.node import bootstrap
 from vastskyd.ports.peers import Handler
+from vastskyd.simulator import loop
+from vastskyd.simulator.loop import SimClock
 from vastskyd.store.database_file import SqliteDatabaseFile
 from vastskyd.store.sqlite import SqliteStore
 

@@ -5,10 +5,6 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.sim import loop
-from tests.sim.blocks import PowerLostError
-from tests.sim.faults import DaemonCrash, Fault, FaultKind, ScriptedFaults
-from tests.sim.world import World
 from vastskyd.model.device_names import (
     PoolName,
     SnapshotDeviceName,
@@ -22,6 +18,10 @@ from vastskyd.model.records import Role
 from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import PoolTable, ThinPools
+from vastskyd.simulator import loop
+from vastskyd.simulator.faults import DaemonCrash, Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.kernel.blocks import PowerLostError
+from vastskyd.simulator.world import World
 
 HEAD = "head1"
 SIZE = 8 * MIB

@@ -8,7 +8,6 @@ from typing import cast
 
 import pytest
 
-from tests.sim import loop
 from tests.sim.cluster import APART, SimCluster
 from tests.sim.test_cluster import LIMIT_S, attached, simulate
 from tests.sim.test_storage_service import Store
@@ -23,6 +22,7 @@ from vastskyd.model.views import LocalView
 from vastskyd.node.daemon import Host
 from vastskyd.ports.transport import ExportServer
 from vastskyd.ports.watchdog import STEP_MOST_S, Watchdog
+from vastskyd.simulator import loop
 
 AWAY_S = 1200.0
 

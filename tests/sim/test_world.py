@@ -7,17 +7,8 @@ import sys
 
 import pytest
 
-from tests.sim import loop
 from tests.sim.by_hand import Stack
-from tests.sim.faults import (
-    DaemonCrash,
-    Fault,
-    FaultKind,
-    RandomFaults,
-    ScriptedFaults,
-)
 from tests.sim.test_fakes import drop
-from tests.sim.world import DaemonPorts, World
 from vastskyd.model.errors import (
     DeviceError,
     NotFoundError,
@@ -28,6 +19,15 @@ from vastskyd.model.peer_requests import Ping
 from vastskyd.model.record import Record
 from vastskyd.model.records import Role
 from vastskyd.model.requests import Done, ShowJob
+from vastskyd.simulator import loop
+from vastskyd.simulator.faults import (
+    DaemonCrash,
+    Fault,
+    FaultKind,
+    RandomFaults,
+    ScriptedFaults,
+)
+from vastskyd.simulator.world import DaemonPorts, World
 
 
 class Chatter:

@@ -7,15 +7,15 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from tests.sim import loop
-from tests.sim.blocks import Bio, IoError, Op, PowerLostError
 from tests.sim.by_hand import Stack
 from tests.sim.cluster import SimCluster
-from tests.sim.fake_disks import FakeMedia
 from tests.sim.test_cluster import simulate
-from tests.sim.world import World
-from tests.sim.write_cache import WriteCache
 from vastskyd.model.units import MIB
+from vastskyd.simulator import loop
+from vastskyd.simulator.kernel.blocks import Bio, IoError, Op, PowerLostError
+from vastskyd.simulator.kernel.disks import FakeMedia
+from vastskyd.simulator.kernel.write_cache import WriteCache
+from vastskyd.simulator.world import World
 
 GRAINS = 16
 

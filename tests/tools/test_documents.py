@@ -1,4 +1,4 @@
-"""Checks the documents that `python -m tools` makes from the code."""
+"""Checks the documents that `python -m tools.docgen` makes from the code."""
 
 import re
 import xml.etree.ElementTree as ET
@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tools.__main__ import documents
-from tools.dbus_docs import ARGUMENTS
-from tools.dbus_manual_text import EXAMPLES
+from tools.docgen.__main__ import documents
+from tools.docgen.dbus_docs import ARGUMENTS
+from tools.docgen.dbus_manual_text import EXAMPLES
 from vastskyd.dbus.interfaces import INTERFACES
 
 DOCUMENTS = documents()
@@ -16,7 +16,7 @@ DOCUMENTS = documents()
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.name)
 def test_generated_file_is_up_to_date(path: Path) -> None:
-    assert path.read_text() == DOCUMENTS[path], "out of date: run `python -m tools`"
+    assert path.read_text() == DOCUMENTS[path], "out of date: run `python -m tools.docgen`"
 
 
 def test_each_part_of_the_xml_is_described() -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.host import LabError
-from tests.lab.image import ensure_root
+from tools.lab.host import LabError
+from tools.lab.image import ensure_root
 
 OURS = Path(__file__).parents[2] / "rules.d"
 USERS = OURS.parent / "packaging/sysusers.d/vastskyd.conf"

@@ -16,10 +16,10 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.lab import emulator as lab_emulator
-from tests.lab import guestroot
-from tests.lab.emulator import LIBRARIES, Emulator, choose_accel, ensure_emulator
-from tests.lab.host import (
+from tools.lab import emulator as lab_emulator
+from tools.lab import guestroot
+from tools.lab.emulator import LIBRARIES, Emulator, choose_accel, ensure_emulator
+from tools.lab.host import (
     LabError,
     build_once,
     digest,
@@ -28,7 +28,7 @@ from tests.lab.host import (
     say,
     write_json,
 )
-from tests.lab.image import ROOT_MIB, Image, copy_root, ensure_root, make_disk, root_key
+from tools.lab.image import ROOT_MIB, Image, copy_root, ensure_root, make_disk, root_key
 
 NAME = "vastsky"
 MORE_PACKAGES = ("openssh-server", "sudo")

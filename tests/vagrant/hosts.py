@@ -15,8 +15,8 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
-from tests.lab.host import say
 from tests.vagrant.box import NAME, Box
+from tools.lab.host import say
 from vastskyd.model import views
 from vastskyd.model.record import Record
 

@@ -1,7 +1,7 @@
 """Defines the answers to the requests of model.requests, as `--json` and D-Bus show them.
 
 The text below a member describes it in docs/json.md, the D-Bus manual page and the D-Bus XML, which
-`python -m tools` makes.
+`python -m tools.docgen` makes.
 """
 
 from collections.abc import Mapping

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.alone.single import Single
-from tests.lab.lab import Lab
+from tools.lab.lab import Lab
 
 
 @pytest.fixture(scope="package")

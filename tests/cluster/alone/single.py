@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.cluster.cluster import SETTINGS, Cluster, eventually
-from tests.demo.hosts import MANAGER, MIB, Hosts
-from tests.demo.narrator import Narrator
-from tests.lab.guest import Disk, Guest
-from tests.lab.lab import Lab
+from tools.cluster.cluster import SETTINGS, Cluster, eventually
+from tools.cluster.hosts import MANAGER, MIB, Hosts
+from tools.cluster.narrator import Narrator
+from tools.lab.guest import Disk, Guest
+from tools.lab.lab import Lab
 from vastskyd.model import views
 
 ONE = MANAGER

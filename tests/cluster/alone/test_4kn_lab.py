@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.cluster import SETTINGS, eventually
-from tests.lab.guest import Disk, Guest
-from tests.lab.lab import Lab
+from tools.cluster.cluster import SETTINGS, eventually
+from tools.lab.guest import Disk, Guest
+from tools.lab.lab import Lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.alone.single import ONE, Single
-from tests.cluster.cluster import Writer, eventually
-from tests.lab.lab import Lab
+from tools.cluster.cluster import Writer, eventually
+from tools.lab.lab import Lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cluster.alone.single import IMAGE, ONE, OTHERS, Single
-from tests.cluster.cluster import Writer, eventually, exposure
+from tools.cluster.cluster import Writer, eventually, exposure
 
 pytestmark = pytest.mark.lab
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.cluster import Cluster, make_cluster
-from tests.lab.lab import Lab
+from tools.cluster.cluster import Cluster, make_cluster
+from tools.lab.lab import Lab
 
 
 @pytest.fixture(scope="package")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.cluster import Cluster, Writer, eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from tests.cluster.cluster import Cluster, Writer, eventually
-from tests.demo.copies import compare_copies
-from tests.demo.hosts import MANAGER, MIB
+from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.copies import compare_copies
+from tools.cluster.hosts import MANAGER, MIB
 
 pytestmark = pytest.mark.lab
 

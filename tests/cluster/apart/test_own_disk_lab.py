@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.cluster import Cluster, Writer, eventually, unite
-from tests.demo.hosts import MANAGER, MIB, Hosts
-from tests.demo.narrator import Narrator
-from tests.lab.disks import Disk
-from tests.lab.lab import Lab
+from tools.cluster.cluster import Cluster, Writer, eventually, unite
+from tools.cluster.hosts import MANAGER, MIB, Hosts
+from tools.cluster.narrator import Narrator
+from tools.lab.disks import Disk
+from tools.lab.lab import Lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -1,0 +1,22 @@
+"""Skips tests whose prerequisites are missing. In CI a skipped test fails (conftest.py)."""
+
+import os
+import shutil
+
+import pytest
+
+# Debian leaves these out of the PATH of users other than root.
+_SYSTEM_PATH = "/usr/sbin:/sbin"
+
+
+def require_program(name: str, package: str) -> str:
+    """Returns the path of a program, or skips the test and names the Debian package to install."""
+    found = shutil.which(name) or shutil.which(name, path=_SYSTEM_PATH)
+    if found is None:
+        pytest.skip(f"{name} is missing: apt install {package}")
+    return found
+
+
+def require_root(purpose: str) -> None:
+    if os.geteuid() != 0:
+        pytest.skip(f"needs root to {purpose}")

@@ -1,0 +1,113 @@
+"""`python -m tools.bench`: what a program loses to repair, as a ratio. With `--data`: what I/O
+costs (data_path.py). With `--partners`: the same beside DRBD and others (partners.py). With
+`--rebuild`: how fast a lost disk is rebuilt (rebuild.py). With `--control`: how long it takes to
+attach a volume, beside a script (control.py). With `--snapshots`: what snapshots add to writes
+(snapshots.py). With `--scale`: what a large cluster costs its
+manager (scale.py).
+
+A program writes block after block, each flushed; then it does the same while a lost copy is
+rebuilt. Both are measured on the same hosts, one right after the other, several times in turn.
+The first figure alone says nothing: the hosts are emulated.
+"""
+
+import argparse
+import statistics
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from tools.bench import control, data_path, partners, rebuild, scale, snapshots
+from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
+from tools.lab.lab import Lab
+from vastskyd.model import views
+
+SIZE_MIB = 72
+LOOK_S = 12.0
+ROUNDS = 3
+RATES_KIB_S = (1024, 4096)
+"""What a rebuild may do at most while it is measured."""
+
+
+def rate(writer: Writer, seconds: float, going_on: Callable[[], bool]) -> float:
+    """Blocks a second; `going_on` is asked at the end: what was measured must have lasted."""
+    begun, before = time.monotonic(), writer.count()
+    time.sleep(seconds)
+    done = (writer.count() - before) / (time.monotonic() - begun)
+    if not going_on():
+        raise SystemExit("the rebuild was over before it was measured: choose a lower rate")
+    return done
+
+
+def rebuilding(cluster: Cluster) -> bool:
+    jobs = cluster.hosts.look(views.JobList, "ListJobs").jobs
+    return any(job.kind == "rebuild" and job.state == "running" for job in jobs)
+
+
+def one_round(cluster: Cluster, writer: Writer, rate_kib_s: int) -> float:
+    """Writes while a copy is rebuilt at that rate, by writes while all is well."""
+    cluster.healthy("bench")
+    alone = rate(writer, LOOK_S, lambda: True)
+    cluster.put_settings(f"[rebuild]\nrate_min_kib_s = 0\nrate_max_kib_s = {rate_kib_s}\n")
+    node, disk = cluster.leg_disks("bench")[0]
+    cluster[node].unplug_disk(disk)
+    eventually("the rebuild begins", lambda: rebuilding(cluster), 60)
+    shared = rate(writer, LOOK_S, lambda: rebuilding(cluster))
+    cluster.put_settings("")  # the rest as fast as it can
+    cluster.healthy("bench", limit_s=300)
+    cluster[node].plug_disk(disk)
+    eventually("the disk is used again", lambda: cluster.disk_of(node, disk).state == "online", 60)
+    return shared / alone
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tools.bench", description=__doc__)
+    parser.add_argument("--deb", type=Path, nargs="+", default=())
+    parser.add_argument("--rounds", type=int, default=ROUNDS)
+    parser.add_argument("--data", action="store_true", help="two copies and one, job by job")
+    parser.add_argument("--encryption", choices=["tls", "none"], default="none", help="with --data")
+    parser.add_argument("--partners", action="store_true", help="each transport, beside DRBD")
+    parser.add_argument("--rebuild", action="store_true", help="how fast a lost disk is rebuilt")
+    parser.add_argument("--control", action="store_true", help="volumes attached, beside a script")
+    parser.add_argument("--snapshots", action="store_true", help="what snapshots add to writes")
+    parser.add_argument("--scale", action="store_true", help="the manager with a large cluster")
+    parser.add_argument("--volumes", type=int, default=10_000, help="with --scale")
+    parser.add_argument("--nodes", type=int, default=100, help="with --scale")
+    options = parser.parse_args()
+    if options.scale:
+        scale.run(options.volumes, options.nodes)
+        return 0
+    if options.data:
+        data_path.run(options.deb, options.rounds, options.encryption)
+        return 0
+    if options.rebuild:
+        rebuild.run(options.deb)
+        return 0
+    if options.control:
+        control.run(options.deb, options.rounds, Path("build"))
+        return 0
+    if options.snapshots:
+        snapshots.run(options.deb, options.encryption)
+        return 0
+    if options.partners:
+        partners.run(options.deb, options.rounds, Path("build"))
+        return 0
+    with Lab() as lab:
+        cluster = make_cluster(lab, options.deb)
+        with cluster.new_volume("bench", SIZE_MIB, "head2") as device:
+            writer = Writer(cluster["head2"], device, "bench").begin()
+            writer.goes_on(50)
+            for limit in RATES_KIB_S:
+                ratios = [one_round(cluster, writer, limit) for _ in range(options.rounds)]
+                each = ", ".join(f"{ratio:.2f}" for ratio in ratios)
+                print(
+                    f"writes during a rebuild of at most {limit / 1024:g} MiB/s, by writes without:"
+                    f" {statistics.median(ratios):.2f} ({each})",
+                    flush=True,
+                )
+            writer.end()
+            writer.verify()
+    return 0
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())

@@ -1,0 +1,1 @@
+"""Makes the reference documents from the code that they describe. Not installed."""

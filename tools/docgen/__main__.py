@@ -1,0 +1,23 @@
+"""Writes the generated documents into the source tree: `python -m tools.docgen`."""
+
+from pathlib import Path
+
+from tools.docgen.dbus_manual import manual_page
+from tools.docgen.dbus_xml import documented_xml
+from tools.docgen.json_types import JSON_PAGE, with_types
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def documents() -> dict[Path, str]:
+    """Returns the text of each generated document by its path."""
+    return {
+        ROOT / "docs/man/org.vastsky.Vastsky1.5.md": manual_page(),
+        ROOT / "packaging/org.vastsky.Vastsky1.xml": documented_xml(),
+        JSON_PAGE: with_types(JSON_PAGE.read_text()),
+    }
+
+
+if __name__ == "__main__":
+    for path, text in documents().items():
+        path.write_text(text)

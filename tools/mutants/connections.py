@@ -1,0 +1,30 @@
+"""Mutants of how long a connection to an export server lasts."""
+
+from tools.mutants.mutant import mutant
+
+_QUEUE = "vastskyd/transports/nbd/queue_limits.py"
+_QUEUE_TESTS = "tests/transports/test_nbd_queue.py"
+
+MUTANTS = (
+    mutant(
+        "connection-new-keys",
+        "an encrypted connection ends after 2^24 records",
+        "vastskyd/transports/nbd/tls.py",
+        ("_VERSION = ssl.TLSVersion.TLSv1_2", "_VERSION = ssl.TLSVersion.TLSv1_3"),
+        "tests/transports/test_tls.py::test_a_heads_connection_has_keys_that_are_never_changed",
+    ),
+    mutant(
+        "connection-zeroes-gigabytes",
+        "a volume of one copy hangs when much of it is zeroed",
+        _QUEUE,
+        ("    | 1 << 5  # SEND_TRIM\n", "    | 1 << 5\n    | 1 << 6\n"),
+        f"{_QUEUE_TESTS}::test_the_kernel_never_asks_for_gigabytes_of_zeros",
+    ),
+    mutant(
+        "connection-overloads",
+        "a slow disk is sent more than it can answer in time, again and again",
+        _QUEUE,
+        ("REQUESTS = 32\n", "REQUESTS = 128\n"),
+        f"{_QUEUE_TESTS}::test_little_is_under_way_at_one_time",
+    ),
+)

@@ -1,0 +1,314 @@
+"""Mutants of what keeps data from being destroyed, or given to another: wipes, and the refusal of
+disks that have something on them."""
+
+from tools.mutants.mutant import mutant
+
+_STORAGE = "vastskyd/storage/service.py"
+_WIPING = "vastskyd/storage/wiper.py"
+_WISHES = "vastskyd/storage/extent_metadata.py"
+_TURN = "vastskyd/manager/state/context.py"
+_DISKS = "vastskyd/udev/discovery.py"
+_PLACEMENT = "vastskyd/manager/state/placement.py"
+_PLACED = "tests/manager/test_placement.py"
+
+_ROLE = "tests/sim/test_storage_service.py"
+_FOREIGN = "tests/sim/test_foreign_disks.py"
+_WIPES = "tests/sim/test_wiper.py"
+_AUTO = "tests/sim/test_auto_enroll.py"
+_MEMBERS = "vastskyd/storage/enrolled_disks.py"
+_ODD = "tests/sim/test_odd_errors.py"
+_OFFERS = "vastskyd/manager/rules/disk_discovery.py"
+_FINDINGS = "tests/sim/test_findings.py"
+_LIFE = "tests/sim/test_cluster.py"
+_SINGLE = "tests/sim/test_single.py"
+_GUARDS = "tests/head/test_segment_layout.py::test_what_a_volume_carries_stands_on_nothing_below_it"
+
+MUTANTS = (
+    mutant(
+        "disks-refused-for-ever",
+        "a leg is filled again and again although its disk refuses the same write each time",
+        "vastskyd/head/leg_monitor.py",
+        ("watched.broken or watched.refused_s is not None", "watched.broken"),
+        "tests/sim/test_cluster.py::test_a_bad_grain_costs_its_extent_only",
+    ),
+    # --- descriptions ----------------------------------------------------------------------
+    mutant(
+        "disk-late-is-refusal",
+        "a disk that is slow twice is failed for good",
+        _MEMBERS,
+        ("except (DamagedError, LateError):", "except DamagedError:"),
+        f"{_FINDINGS}::test_a_disk_too_slow_for_its_description_is_used_again_once_it_is_quick",
+    ),
+    mutant(
+        "disk-late-write-is-forgotten",
+        "what a late write has left in a description is not written over",
+        _MEMBERS,
+        (
+            "if description == enrolled.description and not enrolled.unsure:",
+            "if description == enrolled.description:",
+        ),
+        f"{_FINDINGS}::test_what_a_late_call_has_written_all_the_same_does_not_stay",
+    ),
+    # --- wipes -----------------------------------------------------------------------------
+    mutant(
+        "wipe-not-before-use",
+        "an extent is given to a volume with what was on it",
+        _WIPING,
+        ("    if not spec.wipe_first:\n", "    if spec.id:\n"),
+        f"{_ROLE}::test_an_extent_is_ready_and_served_once_it_is_wiped",
+    ),
+    mutant(
+        "wipe-not-after-release",
+        "a released extent is forgotten with what was on it",
+        _WIPING,
+        (
+            "is ExtentRecordState.WIPING:\n        return record.length_bytes",
+            "is ExtentRecordState.WIPING:\n        return 0",
+        ),
+        f"{_ROLE}::test_a_released_extent_is_wiped_before_it_is_gone",
+    ),
+    mutant(
+        "wipe-not-to-its-end",
+        "an extent is ready after the first part of its wipe",
+        _WIPING,
+        (
+            "while self._running[extent].done_bytes < length_bytes:",
+            "while self._running[extent].done_bytes == 0:",
+        ),
+        f"{_WIPES}::test_a_long_extent_is_wiped_to_its_end",
+    ),
+    mutant(
+        "wipe-nothing-of-a-rebuilt-copy",
+        "a copy that is filled begins with another array's superblock",
+        _WIPING,
+        ("return min(MD_DATA_OFFSET_BYTES, record.length_bytes)", "return 0"),
+        f"{_WIPES}::test_a_copy_that_is_filled_from_others_is_wiped_only_where_metadata_is",
+    ),
+    mutant(
+        "wipe-ready-too-soon",
+        "an extent that is being wiped is reported ready",
+        _STORAGE,
+        (
+            "ExtentRecordState.PREPARING: ExtentCondition.PREPARING,",
+            "ExtentRecordState.PREPARING: ExtentCondition.READY,",
+        ),
+        f"{_ROLE}::test_an_extent_is_ready_and_served_once_it_is_wiped",
+    ),
+    mutant(
+        "wipe-described-ready-too-soon",
+        "the disk says that an extent is ready before it is wiped",
+        _WISHES,
+        (
+            "state = ExtentRecordState.PREPARING if record is None else record.state",
+            "state = ExtentRecordState.READY if record is None else record.state",
+        ),
+        f"{_ROLE}::test_an_extent_is_ready_and_served_once_it_is_wiped",
+    ),
+    mutant(
+        "wipe-gone-too-soon",
+        "an extent that is being wiped is reported gone",
+        _STORAGE,
+        (
+            "ExtentRecordState.WIPING: ExtentCondition.WIPING,",
+            "ExtentRecordState.WIPING: ExtentCondition.GONE,",
+        ),
+        f"{_ROLE}::test_a_released_extent_is_wiped_before_it_is_gone",
+    ),
+    mutant(
+        "wipe-used-range-stays-clean",
+        "a range that an extent used is taken for zeros afterwards",
+        _TURN,
+        (
+            "clean = without_range(disk.clean, (placed.offset_bytes, end_bytes))",
+            "clean = disk.clean",
+        ),
+        f"{_WIPES}::test_what_a_volume_gets_is_no_longer_known_as_zeros",
+    ),
+    mutant(
+        "wipe-all-is-clean",
+        "ranges of which nothing is known are taken for zeros",
+        "vastskyd/manager/state/placement.py",
+        ("length_bytes, not self._is_clean(start, length_bytes))", "length_bytes, False)"),
+        f"{_WIPES}::test_a_new_volume_reads_as_zeros_whatever_was_on_the_disk",
+    ),
+    mutant(
+        "wipe-unheard-is-clean",
+        "an extent that its host never heard of leaves a range taken for zeros",
+        "vastskyd/manager/rules/disks.py",
+        ("    if not extent.wipe_first:\n", "    if extent.length_bytes:\n"),
+        f"{_LIFE}::test_no_range_is_taken_for_zeros_that_was_not_wiped",
+    ),
+    mutant(
+        "foreign-loop-device-goes-on",
+        "what has the name of a disk of ours is taken for it, though it is another file",
+        "vastskyd/storage/enrolled_disks.py",
+        ("if block is not None and _is_same(block, enrolled.block):", "if block is not None:"),
+        f"{_SINGLE}::test_a_loop_device_that_changed_hands_is_not_written_to",
+    ),
+    mutant(
+        "unlisted-disks-are-missing",
+        "a host that cannot list its disks says that they are missing",
+        _MEMBERS,
+        (
+            "if not spec.enrol and self.scanned and (settled or spec.id in self._removed):",
+            "if not spec.enrol and (settled or spec.id in self._removed):",
+        ),
+        f"{_ODD}::test_disks_that_cannot_be_listed_are_not_missing",
+    ),
+    mutant(
+        "serial-numbers-are-unique",
+        "an empty disk is left alone for the serial number of another host's",
+        _OFFERS,
+        ("if known.node != seen.node or (", "if ("),
+        "tests/manager/test_same_serials.py::test_another_hosts_disk_has_no_say",
+    ),
+    mutant(
+        "slow-disks-are-no-room",
+        "what does not fit on the disks that are quick is refused, though the slow ones have room",
+        _PLACEMENT,
+        (
+            "for spaces in chain([self.spaces], _ignoring_slowness(self.spaces)):",
+            "for spaces in (self.spaces,):",
+        ),
+        f"{_PLACED}::test_slow_disks_are_left_alone_while_there_is_room_and_taken_when_there_is_not",
+    ),
+    # --- copies apart ----------------------------------------------------------------------
+    mutant(
+        "apart-hosts-are-shared",
+        "two copies are placed on one host where hosts are to be different",
+        _PLACEMENT,
+        (
+            "            return self.node != other.node\n",
+            "            return self.disk != other.disk\n",
+        ),
+        "tests/manager/test_placement.py::test_where_hosts_are_to_be_different_the_way_to_go_without_is"
+        "_named",
+    ),
+    mutant(
+        "apart-partitions-are-disks",
+        "two copies are placed on two partitions of one drive",
+        _PLACEMENT,
+        ("excused = self.is_file or other.is_file", "excused = self.disk != other.disk"),
+        "tests/manager/test_placement.py::test_two_partitions_of_one_drive_do_not_hold_two_copies",
+    ),
+    mutant(
+        "apart-any-leg-leaves",
+        "of copies that move apart one leaves that did not share a host",
+        "vastskyd/manager/rules/migration.py",
+        ("max(legs, key=lambda leg: _rank(context, legs, leg))", "legs[-1]"),
+        f"{_SINGLE}::test_growing_moves_the_copies_apart_and_then_a_host_may_go",
+    ),
+    mutant(
+        "apart-moves-for-nothing",
+        "copies move though they are no further apart afterwards",
+        "vastskyd/manager/rules/migration.py",
+        ("default=(0, 0)) > separation", "default=(0, 0)) >= separation"),
+        f"{_SINGLE}::test_copies_never_move_twice",
+    ),
+    # --- what a volume carries is found on the volume only ---------------------------------
+    mutant(
+        "guard-none",
+        "what a volume carries begins and ends where its arrays do",
+        "vastskyd/model/segment_layout.py",
+        ("GUARD_BYTES = MIB", "GUARD_BYTES = 0"),
+        _GUARDS,
+    ),
+    mutant(
+        "guard-only-behind",
+        "what a volume carries begins where its arrays do",
+        "vastskyd/head/planning/pools.py",
+        ("GUARD_BYTES + segment.map_bytes, data_bytes", "segment.map_bytes, data_bytes"),
+        _GUARDS,
+    ),
+    mutant(
+        "guard-only-before",
+        "what a volume carries ends where its arrays do",
+        "vastskyd/model/segment_layout.py",
+        ("return GUARD_BYTES + data_bytes + GUARD_BYTES", "return GUARD_BYTES + data_bytes"),
+        _GUARDS,
+    ),
+    # --- foreign disks ---------------------------------------------------------------------
+    mutant(
+        "foreign-manager-asks-nothing",
+        "the manager takes a disk with something on it",
+        "vastskyd/manager/commands/disks.py",
+        ("if candidate.found and not request.wipe:", "if candidate.found and request.wipe:"),
+        f"{_FOREIGN}::test_a_disk_with_something_on_it_is_refused_by_the_manager",
+    ),
+    mutant(
+        "foreign-host-asks-nothing",
+        "a storage host takes a disk with something on it",
+        "vastskyd/storage/enrolled_disks.py",
+        ("if block.found and not spec.wipe:", "if block.found and spec.path == spec.serial:"),
+        f"{_ROLE}::test_a_disk_with_something_on_it_is_refused_unless_told_to_wipe",
+    ),
+    mutant(
+        "foreign-looked-at-long-ago",
+        "a storage host takes a disk by what it saw there some time ago",
+        "vastskyd/storage/enrolled_disks.py",
+        (
+            "        await self.scan(anew=True)  # the disk may be in use by now\n",
+            "",
+        ),
+        f"{_FOREIGN}::test_what_came_on_the_disk_after_the_manager_looked_is_kept",
+    ),
+    mutant(
+        "foreign-always-wipe",
+        "every enrolment allows the host to wipe",
+        "vastskyd/manager/derived/desired_state.py",
+        ("wipe=disk.wipe,", "wipe=True,"),
+        f"{_FOREIGN}::test_what_came_on_the_disk_after_the_manager_looked_is_kept",
+    ),
+    mutant(
+        "foreign-signature-unseen",
+        "what wipefs finds on a disk is ignored",
+        _DISKS,
+        ("return False, describe_signatures(outcome.output)", 'return False, ""'),
+        "tests/udev/test_flushes.py::test_what_stands_on_a_disk_is_found_and_erased_when_told",
+    ),
+    mutant(
+        "foreign-cluster-taken",
+        "a disk of another cluster is taken for one of ours",
+        "vastskyd/storage/enrolled_disks.py",
+        (
+            "case Current() if found.description.cluster == self._cluster:",
+            "case Current() if found.description.cluster:",
+        ),
+        f"{_ROLE}::test_a_disk_of_another_cluster_is_refused",
+    ),
+    # --- disks that nobody asked for ---------------------------------------------------------
+    mutant(
+        "auto-not-looked-at",
+        "a disk that nobody asked for is taken with data on it that no signature tells of",
+        _MEMBERS,
+        ("if spec.automatic and (left :=", "if False and (left :="),
+        f"{_AUTO}::test_what_no_signature_tells_of_is_not_touched_either",
+    ),
+    mutant(
+        "auto-not-said",
+        "a host is not told that nobody asked for a disk",
+        "vastskyd/manager/derived/desired_state.py",
+        ("automatic=disk.automatic,", "automatic=False,"),
+        f"{_AUTO}::test_what_no_signature_tells_of_is_not_touched_either",
+    ),
+    mutant(
+        "auto-retired",
+        "a disk that was retired is taken in again by itself",
+        _OFFERS,
+        (
+            ("for retired in context.records.retired.values():\n        if _is_same_disk("),
+            ("for retired in ():\n        if _is_same_disk("),
+        ),
+        f"{_AUTO}::test_a_retired_disk_is_not_taken_in_again",
+    ),
+    mutant(
+        "auto-for-ever",
+        "a disk that was refused is tried for ever",
+        _OFFERS,
+        (
+            "if known is not None and known.tries >= TRIES_MAX:",
+            "if known is not None and known.tries < 0:",
+        ),
+        f"{_AUTO}::test_what_no_signature_tells_of_is_not_touched_either",
+    ),
+)

@@ -1,0 +1,44 @@
+"""Mutants of maintenance: a host that is switched off on purpose takes nothing with it."""
+
+from tools.mutants.mutant import mutant
+
+_RULE = "vastskyd/manager/rules/maintenance.py"
+_COMMAND = "vastskyd/manager/commands/maintenance.py"
+_REDUNDANCY = "vastskyd/manager/rules/redundancy.py"
+_MOVING = "vastskyd/manager/rules/attachment.py"
+_TESTS = "tests/sim/test_maintenance.py"
+_IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_written_to"
+
+MUTANTS = (
+    mutant(
+        "maintenance-of-two-hosts-at-once",
+        "the next host may go although the one before is about to",
+        _RULE,
+        ("set(_others_in_maintenance(context, node))", "set()"),
+        f"{_TESTS}::test_a_script_that_reboots_all_hosts_does_not_take_the_next_one_too_early",
+    ),
+    mutant(
+        "maintenance-does-not-hold-rebuilds",
+        "copies are rebuilt elsewhere although their host is off on purpose",
+        _REDUNDANCY,
+        ("return math.inf", "return context.policy.rebuild_delay_s"),
+        _IN_TURN,
+    ),
+    mutant(
+        "maintenance-ends-before-the-host-is-back",
+        "a host that is resumed while it boots loses its copies",
+        _COMMAND,
+        ("if context.node_status[node.id].online:", "if node.maintenance.until_s:"),
+        _IN_TURN,
+    ),
+    mutant(
+        "maintenance-keeps-a-volume-on-a-dead-head",
+        "a head dies while its volume is about to move, and no standby takes it over",
+        _MOVING,
+        (
+            "is AttachmentState.DETACHING and attachment.then is None:",
+            "is AttachmentState.DETACHING:",
+        ),
+        f"{_TESTS}::test_a_head_that_dies_while_its_volume_moves_is_replaced",
+    ),
+)

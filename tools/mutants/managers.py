@@ -1,0 +1,36 @@
+"""Mutants of what keeps several managers from deciding in turn."""
+
+from tools.mutants.mutant import mutant
+
+_RECORDS = "vastskyd/store/etcd/records.py"
+_HOSTS = "vastskyd/node/managers.py"
+_CLIENT = "vastskyd/node/manager_client.py"
+_ETCD = "tests/store/test_etcd.py"
+_MANAGERS = "tests/sim/test_managers.py"
+
+MUTANTS = (
+    mutant(
+        "managers-write-in-turn",
+        "commits of a manager that leads no longer are taken",
+        _RECORDS,
+        ('return {"compare": [compare], "success"', 'return {"compare": [], "success"'),
+        f"{_ETCD}::test_members_come_and_go_while_records_are_written",
+    ),
+    mutant(
+        "managers-former-leader-is-obeyed",
+        "hosts obey an earlier leader after a later one",
+        _HOSTS,
+        ("if self.are_several and generation < self._generation:", "if generation < 0:"),
+        "tests/node/test_managers.py::test_an_earlier_leader_is_not_obeyed_after_a_later_one",
+    ),
+    mutant(
+        "managers-requests-done-twice",
+        "a request whose answer was lost with the leader is done again by the next one",
+        _CLIENT,
+        (
+            "request = msgspec.structs.replace(request, idempotency_key=key)",
+            "msgspec.structs.replace(request, idempotency_key=key)",
+        ),
+        f"{_MANAGERS}::test_what_is_asked_while_the_leader_dies_is_done_once",
+    ),
+)

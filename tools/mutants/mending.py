@@ -1,0 +1,103 @@
+"""Mutants of mending and of draining: a volume that nobody has heals, and nobody can use it
+meanwhile; what is on a disk that is retired is elsewhere first."""
+
+from tools.mutants.mutant import mutant
+
+_MENDING = "vastskyd/manager/rules/detached_repair.py"
+
+_RULE = "tests/manager/test_detached_repair.py"
+_MENDED = "tests/sim/test_detached_repair.py"
+_DRAINED = "tests/sim/test_draining.py"
+
+MUTANTS = (
+    mutant(
+        "mending-exposes",
+        "a volume that is mended is given a device, and an fstab line mounts it",
+        "vastskyd/manager/derived/desired_state.py",
+        ("        exposed=not attachment.mending,\n", "        exposed=True,\n"),
+        f"{_RULE}::test_a_repair_gives_nobody_a_device",
+    ),
+    mutant(
+        "mending-exposed-by-its-head",
+        "a head gives a volume a device although it is not told to",
+        "vastskyd/head/planning/assembly.py",
+        ("if is_plain and spec.exposed:", "if is_plain:"),
+        f"{_RULE}::test_what_is_mended_runs_and_has_no_device",
+    ),
+    mutant(
+        "mending-exposed-after-a-loss",
+        "records that are made anew take a volume that was mended for one that is in use",
+        "vastskyd/manager/rebuild/inventory_index.py",
+        ("        return bool(mending) and all(mending)\n", "        return False\n"),
+        f"{_MENDED}::test_records_lost_while_it_is_mended",
+    ),
+    mutant(
+        "mending-not-after-a-fence",
+        "what a fenced head left behind is not looked for",
+        "vastskyd/manager/rules/attachment.py",
+        ("unclean = volume.unclean or last is not None", "unclean = volume.unclean"),
+        "tests/sim/test_failover.py::test_legs_that_a_fenced_head_left_behind_are_mended",
+    ),
+    mutant(
+        "mending-with-too-few",
+        "a volume is mended with fewer legs than tell the last writes",
+        _MENDING,
+        ("            and len(ready_legs) >= need\n", ""),
+        f"{_RULE}::test_what_is_begun_is_safe_and_of_use",
+    ),
+    mutant(
+        "mending-leaves-behind",
+        "a leg whose host is away for a moment is left behind by mending another",
+        _MENDING,
+        ("all(extent in ready_legs or is_gone(self.context, extent) for extent in committed)",
+         "True"),
+        f"{_RULE}::test_a_leg_that_is_away_for_a_while_is_not_left_behind",
+    ),
+    mutant(
+        "mending-for-nothing",
+        "a volume is attached to be mended where there is no room",
+        _MENDING,
+        (
+            "return can_replace(self.context, volume, segment, lost, self._spaces)",
+            "return bool(self._spaces)",
+        ),
+        f"{_RULE}::test_without_room_nothing_is_begun",
+    ),
+    mutant(
+        "mending-attached-without-a-device",
+        "a volume that was mended is said to be attached before it has its device",
+        "vastskyd/manager/rules/attachment_states.py",
+        (" and (status.exposed or attachment.mending):", ":"),
+        f"{_RULE}::test_on_the_same_head_it_gets_its_device_and_nothing_is_built_anew",
+    ),
+    mutant(
+        "mending-fails-over",
+        "a standby head is given a volume that nobody had attached",
+        "vastskyd/manager/rules/attachment.py",
+        ("        if attachment is None or attachment.mending:\n",
+         "        if attachment is None:\n"),
+        f"{_RULE}::test_a_standby_head_is_not_given_what_is_only_mended",
+    ),
+    mutant(
+        "draining-forgets",
+        "a disk that is retired is forgotten with legs on it",
+        "vastskyd/manager/rules/disk_retirement.py",
+        ("if legs_on(context, disk) or _is_being_wiped(context, disk):", "if not disk.id:"),
+        f"{_DRAINED}::test_a_disk_in_use_is_emptied_and_then_retired",
+    ),
+    mutant(
+        "removing-without-doubt",
+        "a leg of the set is given up with its host, and one of the others is taken for whole",
+        "vastskyd/manager/rules/node_removal.py",
+        ("segment.in_doubt or (segment.initialised and leg.state is LegState.IN_SYNC)",
+         "segment.in_doubt"),
+        "tests/manager/test_node_removal.py::test_all_others_are_needed_when_one_of_the_set_is_given_up",
+    ),
+    mutant(
+        "removing-without-a-fence",
+        "a dead head that is removed keeps its epoch",
+        "vastskyd/manager/rules/node_removal.py",
+        ("            fence_dead_head(context, volume)\n", ""),
+        "tests/manager/test_node_removal.py::test_the_volumes_of_a_dead_head_are_fenced_for_nobody",
+    ),
+)  # fmt: skip

@@ -1,0 +1,421 @@
+"""Mutants of the quorum rule: which legs a write is on before it is acknowledged, and which ones
+recovery begins with."""
+
+from tools.mutants.mutant import mutant
+
+_QUORUM = "vastskyd/model/quorum.py"
+_LAYOUT = "vastskyd/head/planning/layouts/raid1.py"
+_ARRAY = "vastskyd/head/planning/layouts/array_legs.py"
+_MIRROR = "vastskyd/head/planning/layouts/dm_mirror.py"
+_ASSEMBLY = "vastskyd/head/planning/assembly.py"
+_PLAN = "vastskyd/manager/rules/reconcile.py"
+_RECOVERY = "vastskyd/manager/rules/redundancy.py"
+_MANAGER = "vastskyd/manager/service.py"
+_LAYOUTS = "vastskyd/manager/rules/layout_changes.py"
+
+_CHANGES = "tests/manager/test_layout_changes.py"
+_AT_HEAD = "tests/head/test_assembly.py"
+_AT_MIRROR = "tests/head/test_dm_mirror.py"
+_RULE = "tests/manager/test_quorum.py"
+_STEPS = "tests/manager/test_quorum_steps.py"
+_TURNS = "tests/manager/test_reconcile.py"
+_LAST = "tests/manager/test_last_copy.py"
+_MOVING = "tests/manager/test_attachment.py"
+_OVERTAKEN = "tests/sim/test_overtaken.py"
+_COMMITS = "tests/sim/test_commits.py"
+
+MUTANTS = (
+    # --- at the head -----------------------------------------------------------------------
+    mutant(
+        "quorum-head-drops-any-leg",
+        "a head drops legs below the write quorum without the manager's commit",
+        _LAYOUT,
+        ("return may_acknowledge(in_sync, joining, rest)", "return True"),
+        f"{_AT_HEAD}::test_a_head_drops_a_leg_by_itself_only_while_a_write_quorum_is_left",
+    ),
+    mutant(
+        "quorum-head-releases-what-waits",
+        "the hold of a leg ends before the head may go on without it",
+        _LAYOUT,
+        (
+            "if extent not in wanted or _may_drop(segment, extent):",
+            "if segment.statuses[extent].message:\n"
+            "                draft.actions.append(StopQueueing(seen.name))\n"
+            "            if extent not in wanted or _may_drop(segment, extent):",
+        ),
+        f"{_AT_HEAD}::test_what_waits_is_not_released_below_the_write_quorum",
+    ),
+    mutant(
+        "quorum-head-lets-go-too-soon",
+        "a head lets go of a leg that is being replaced while another is in trouble",
+        _ARRAY,
+        ("return sum(other in rest for other in in_sync) >= copies and", "return"),
+        "tests/head/test_assembly_sequences.py::test_letting_go_leaves_as_many_as_there_are_to_be",
+    ),
+    mutant(
+        "quorum-cut-off-leg-gets-a-path",
+        "a leg that was let go of is given a path before md has heard that it is out",
+        _ASSEMBLY,
+        ("return faulty or device in observed.members_without_io(array)", "return faulty"),
+        f"{_AT_HEAD}::test_what_was_let_go_of_gets_no_path_before_md_has_heard_of_it",
+    ),
+    mutant(
+        "quorum-let-go-of-and-still-counted",
+        "a leg that was let go of counts as one that takes writes until md has been told",
+        _ARRAY,
+        ("or kernel_name(leg.device) in members_without_io", ""),
+        f"{_AT_HEAD}::test_md_is_not_told_of_a_leg_while_it_waits_for_another",
+    ),
+    mutant(
+        "quorum-let-go-of-and-still-used",
+        "a leg that works is let go of, and takes writes until md can be told",
+        _LAYOUT,
+        ("elif observed.works(seen):", "elif False:"),
+        f"{_AT_HEAD}::test_a_leg_that_works_gets_errors_if_md_cannot_be_told",
+    ),
+    mutant(
+        "quorum-joining-does-not-count",
+        "a head goes on by the committed set alone, whatever legs are joining it",
+        _LAYOUT,
+        (
+            "joining = segment.in_state(LegState.JOINING)\n    if extent not in in_sync",
+            "joining = ()\n    if extent not in in_sync",
+        ),
+        f"{_AT_HEAD}::test_a_leg_that_joins_counts_for_writes",
+    ),
+    mutant(
+        "quorum-acknowledge-without-joining",
+        "writes need a quorum of the set only, not of the set with those that join it",
+        _QUORUM,
+        (
+            "used for leg in both\n    ) >= write_quorum(len(both))",
+            "used for leg in both\n    ) >= 0",
+        ),
+        f"{_STEPS}::test_a_write_needs_a_quorum_of_the_set_and_of_the_set_with_who_joins",
+        f"{_RULE}::test_orders_from_every_set",
+    ),
+    mutant(
+        "quorum-assemble-from-one",
+        "a head assembles an array from fewer legs than the recovery quorum",
+        _ARRAY,
+        ("need = recovery_quorum(len(committed)) if segment.spec.initialised else 1", "need = 1"),
+        f"{_AT_HEAD}::test_an_array_is_assembled_from_a_recovery_quorum",
+    ),
+    mutant(
+        "quorum-assemble-at-once",
+        "a head waits for no leg that may still come",
+        _ARRAY,
+        ("or (len(there) < len(expected) and not draft.waited)", ""),
+        f"{_AT_HEAD}::test_legs_that_may_still_come_are_waited_for",
+    ),
+    mutant(
+        "quorum-assemble-what-is-behind",
+        "legs out of the set are given to md when it assembles",
+        _ARRAY,
+        ("if leg.state in segment.assembled_states()]", "if leg.state]"),
+        f"{_AT_HEAD}::test_an_array_is_assembled_from_a_recovery_quorum",
+    ),
+    mutant(
+        "quorum-mirror-drops-any-leg",
+        "a head gives a mirror other legs without the manager's commit",
+        _MIRROR,
+        ("if extent in segment.in_state(LegState.IN_SYNC, LegState.JOINING):", "if False:"),
+        f"{_AT_MIRROR}::test_a_leg_of_the_set_is_never_dropped_by_the_head",
+    ),
+    mutant(
+        "quorum-mirror-used-too-soon",
+        "programs get a volume whose copies may differ",
+        _MIRROR,
+        (
+            "if segment.array is None or segment.array.read_only else",
+            "if segment.array is None else",
+        ),
+        f"{_AT_MIRROR}::test_a_mirror_is_used_when_its_legs_are_equal",
+    ),
+    mutant(
+        "quorum-expose-without-the-set",
+        "a volume is written to before the manager knows which legs it goes on with",
+        _ASSEMBLY,
+        ("if len(there) < len(committed):", "if not there:"),
+        f"{_AT_HEAD}::test_nobody_writes_before_the_set_is_what_the_array_has",
+    ),
+    mutant(
+        "quorum-expose-before-recorded",
+        "a new segment is written to before its creation is on record",
+        _ASSEMBLY,
+        ("if not segment.spec.initialised:", "if not segment.spec.legs:"),
+        f"{_AT_HEAD}::test_nobody_writes_before_the_creation_is_recorded",
+    ),
+    mutant(
+        "quorum-create-anew",
+        "an array that was written to is created again, its legs taken for equal",
+        _LAYOUT,
+        ("    if segment.spec.initialised:\n", "    if not segment.spec.legs:\n"),
+        f"{_AT_HEAD}::test_what_was_written_to_is_never_created_anew",
+    ),
+    mutant(
+        "quorum-stale-steps-unsaid",
+        "a head claims the newest document while steps by an older one are under way",
+        "vastskyd/head/service.py",
+        (
+            "decided = min([revision, *(act.revision for act in busy.values())])",
+            "decided = revision",
+        ),
+        "tests/sim/test_head_service.py::test_steps_under_way_are_by_the_document_that_decided_them",
+    ),
+    # --- the committed set -----------------------------------------------------------------
+    mutant(
+        "quorum-recover-from-fewer",
+        "the recovery quorum is one leg short",
+        _QUORUM,
+        (
+            "return legs - write_quorum(legs) + 1",
+            "return max(1, legs - write_quorum(legs))",
+        ),
+        f"{_RULE}::test_write_and_recovery_quorums_meet",
+        f"{_RULE}::test_orders_from_every_set",
+    ),
+    mutant(
+        "quorum-manager-drops-held-legs",
+        "held legs leave the set while the head may still choose others",
+        _QUORUM,
+        ("leaving(out if free_to_choose else [*out, *held])", "leaving([*out, *held])"),
+        f"{_TURNS}::test_a_held_leg_leaves_when_there_is_no_other_choice",
+        f"{_RULE}::test_orders_from_every_set",
+    ),
+    mutant(
+        "quorum-manager-commits-nothing",
+        "a set without a leg that works is committed",
+        _QUORUM,
+        ("if not active or not (out or held):", "if not (out or held):"),
+        f"{_STEPS}::test_the_last_leg_stays_in_the_set",
+        f"{_RULE}::test_orders_from_every_set",
+    ),
+    mutant(
+        "quorum-head-gives-up-joining-legs",
+        "a head goes on without legs of a new layout that the manager may count on",
+        "vastskyd/head/planning/layout_changes.py",
+        ("if not joining and (replaced or failed):", "if replaced or failed:"),
+        "tests/head/test_layout_changes.py"
+        "::test_a_new_leg_is_given_up_only_while_the_manager_does_not_count_on_it",
+    ),
+    mutant(
+        "quorum-new-layout-without-joining",
+        "a segment takes legs of a new layout that its head may still give up",
+        _LAYOUTS,
+        ("if complete and state_of(change) is LegState.JOINING:", "if complete:"),
+        f"{_CHANGES}::test_the_new_legs_are_taken_after_the_head_knows_that_they_join",
+    ),
+    mutant(
+        "quorum-former-legs-go-too-soon",
+        "the former legs go before a disk has recorded which ones took their places",
+        _LAYOUTS,
+        ("bool(revisions) and min(revisions) >= segment.revision", "bool(revisions)"),
+        f"{_CHANGES}::test_the_former_legs_go_once_the_disks_know_the_new_ones",
+    ),
+    mutant(
+        "quorum-joining-leaves-with-the-others",
+        "a leg of the set leaves before one that joins it",
+        _QUORUM,
+        ("    if joining:\n        return leaving(joining)\n", ""),
+        f"{_STEPS}::test_a_leg_that_joins_may_leave_first",
+    ),
+    mutant(
+        "quorum-manager-drops-what-is-not-created",
+        "a set is made smaller by the word of a head that has no array yet",
+        _QUORUM,
+        (
+            ("    if not status.created:\n        return {}\n    by_extent"),
+            "    by_extent",
+        ),
+        f"{_STEPS}::test_a_head_without_an_array_says_nothing_of_the_set",
+    ),
+    mutant(
+        "quorum-grow-without-joining",
+        "a leg that returned enters the set in one step",
+        _QUORUM,
+        ("LegState.BEHIND: LegState.JOINING,", "LegState.BEHIND: LegState.IN_SYNC,"),
+        f"{_RULE}::test_a_step_into_the_set_is_one_step",
+    ),
+    mutant(
+        "quorum-grow-new-without-joining",
+        "a leg that was rebuilt enters the set in one step",
+        _QUORUM,
+        ("LegState.REBUILDING: LegState.JOINING,", "LegState.REBUILDING: LegState.IN_SYNC,"),
+        f"{_STEPS}::test_a_rebuilt_leg_joins_before_it_is_in_the_set",
+    ),
+    mutant(
+        "quorum-grow-two-steps-a-report",
+        "one report is worth more than one step into the set",
+        _PLAN,
+        (
+            ("    fail_over,\n    follow_maintenance,"),
+            ("    fail_over,\n    follow_head,\n    follow_maintenance,"),
+        ),
+        f"{_TURNS}::test_a_report_is_worth_one_step_into_the_set",
+    ),
+    mutant(
+        "quorum-grow-by-an-older-document",
+        "the set grows by the report of a head that does not know the newest document",
+        _RECOVERY,
+        ("if not changes and current:", "if not changes:"),
+        f"{_TURNS}::test_an_older_document_takes_no_leg_into_the_set",
+    ),
+    mutant(
+        "quorum-report-of-an-earlier-session",
+        "what a daemon or kernel said before it died counts",
+        _RECOVERY,
+        (
+            "if not node_status.online or not node_status.fresh or status is None:",
+            "if not node_status.online or status is None:",
+        ),
+        f"{_TURNS}::test_a_report_of_an_earlier_session_changes_nothing",
+    ),
+    mutant(
+        "quorum-report-of-an-older-epoch",
+        "what a head says of a stack that is over changes the set",
+        _RECOVERY,
+        ("if status.epoch != attachment.epoch:", "if status.epoch > attachment.epoch:"),
+        f"{_MOVING}::test_a_report_of_the_epoch_before_changes_nothing",
+    ),
+    mutant(
+        "quorum-unfilled-leg-is-whole",
+        "a leg that md still fills counts as whole",
+        _QUORUM,
+        (
+            "active = {leg.extent for leg in status.legs if leg.condition is LegCondition.ACTIVE}",
+            "active = {leg.extent for leg in status.legs if leg.condition is not LegCondition.OUT}",
+        ),
+        f"{_STEPS}::test_a_leg_is_whole_once_md_has_filled_it",
+        f"{_RULE}::test_orders_from_every_set",
+    ),
+    mutant(
+        "quorum-empty-leg-in-the-set",
+        "a leg that replaces a lost one is in the set at once, with nothing on it",
+        _RECOVERY,
+        (
+            "state = LegState.REBUILDING if segment.initialised else LegState.IN_SYNC",
+            "state = LegState.IN_SYNC",
+        ),
+        f"{_MOVING}::test_a_leg_that_is_lost_is_replaced_by_one_that_holds_nothing_yet",
+    ),
+    mutant(
+        "quorum-detached-legs-given-up",
+        "the legs of a detached volume are given up when their hosts are long away",
+        _RECOVERY,
+        (
+            "segment.initialised or volume.attachment is not None",
+            "volume.attachment is not None",
+        ),
+        f"{_MOVING}::test_a_detached_volume_keeps_its_legs_however_long_their_hosts_are_away",
+    ),
+    mutant(
+        "quorum-leg-replaced-under-its-head",
+        "a leg of the set is replaced while its head may still acknowledge by it",
+        _RECOVERY,
+        (
+            "if leg.state in (LegState.IN_SYNC, LegState.JOINING) and (",
+            "if leg.state is LegState.JOINING and (",
+        ),
+        f"{_MOVING}::test_a_leg_of_the_set_is_replaced_only_after_its_head_has_dropped_it",
+    ),
+    # --- attaching after a death -----------------------------------------------------------
+    mutant(
+        "quorum-attach-with-one",
+        "a volume is attached with fewer legs than the recovery quorum, unasked",
+        "vastskyd/manager/rules/attachment_states.py",
+        ("need = committed if segment.in_doubt else recovery_quorum(committed)", "need = 1"),
+        f"{_MOVING}::test_a_move_waits_until_a_recovery_quorum_is_fenced",
+    ),
+    mutant(
+        "quorum-forced-legs-return",
+        "the legs that a forced attach did without come back, with what they have",
+        "vastskyd/manager/rules/attachment_states.py",
+        (
+            "        volume = _fail_unfenced_legs(context, volume, attachment)\n",
+            "        pass\n",
+        ),
+        f"{_MOVING}::test_a_forced_move_gives_up_the_legs_that_it_did_not_fence",
+    ),
+    # --- the manager's word ----------------------------------------------------------------
+    mutant(
+        "quorum-shrinks-to-the-dead",
+        "the set shrinks to a copy whose host has not answered since",
+        _QUORUM,
+        (
+            "return sum(extent in answering for extent in left) >= recovery_quorum(len(left))",
+            "return True",
+        ),
+        f"{_LAST}::test_the_set_that_is_left_has_just_answered",
+        "tests/sim/test_last_copy.py::test_the_host_that_only_paused_is_gone_on_with",
+    ),
+    mutant(
+        "quorum-an-old-answer-counts",
+        "a node counts as alive that answered before it was asked",
+        "vastskyd/manager/state/context.py",
+        (
+            "if node in self.answered and self.answered[node] >= since_s:",
+            "if node in self.answered:",
+        ),
+        f"{_LAST}::test_an_answer_is_to_be_newer_than_the_question",
+    ),
+    mutant(
+        "commit-after-the-answer",
+        "the manager's answer is used before its commit is durable",
+        _MANAGER,
+        (
+            "            await self._store.commit(context.records)\n",
+            (
+                "            late = self._store.commit(context.records)\n"
+                "            loop = asyncio.get_running_loop()\n"
+                "            loop.call_later(0.3, asyncio.create_task, late)\n"
+            ),
+        ),
+        f"{_COMMITS}::test_an_answer_is_given_of_what_the_store_has",
+        f"{_COMMITS}::test_a_manager_that_dies_after_its_answer_knows_of_it",
+    ),
+    mutant(
+        "commit-after-use",
+        "the manager goes on with what its store refused",
+        _MANAGER,
+        (
+            (
+                "            await self._store.commit(context.records)\n"
+                "            known, self._state = self._state.events, context.records\n"
+            ),
+            (
+                "            known, self._state = self._state.events, context.records\n"
+                "            await self._store.commit(context.records)\n"
+            ),
+        ),
+        f"{_COMMITS}::test_a_change_that_is_not_durable_has_not_happened",
+    ),
+    mutant(
+        "overtaken-document",
+        "a node goes back to a document that a newer one overtook",
+        "vastskyd/node/agent.py",
+        ("desired.revision > self._desired.revision", "desired.revision > 0"),
+        f"{_OVERTAKEN}::test_a_node_keeps_the_newest_document",
+    ),
+    mutant(
+        "overtaken-report",
+        "the manager goes back to a report that a later one overtook",
+        _MANAGER,
+        ("and report.sequence <= number:", "and report.sequence < 0:"),
+        f"{_OVERTAKEN}::test_a_report_that_a_later_one_overtook_is_dropped",
+    ),
+    mutant(
+        "overtaken-session",
+        "what was reported by a document of an earlier session counts as new",
+        _MANAGER,
+        ("or report.revision < node_status.session_revision:", "or report.revision < 0:"),
+        f"{_OVERTAKEN}::test_a_report_by_a_document_of_an_earlier_session_is_dropped",
+    ),
+    mutant(
+        "commit-generation-not-kept",
+        "a restarted manager gives its documents old numbers",
+        "vastskyd/manager/managers.py",
+        ("number = 1 if before is None else before.number + 1", "number = 1"),
+        f"{_COMMITS}::test_a_restarted_manager_numbers_its_documents_above_all_before",
+    ),
+)

@@ -1,0 +1,78 @@
+"""Mutants of how a host runs: a role that hangs, a shutdown, and a volume that is another's."""
+
+from tools.mutants.mutant import mutant
+
+_LETTING_GO = "vastskyd/head/shutdown.py"
+_HERE = "vastskyd/cli/local_attach.py"
+
+_STUCK = "tests/sim/test_watchdog.py"
+_SHUTDOWN = "tests/sim/test_shutdown.py"
+_TAKEN = "tests/cli/test_local_attach.py"
+
+MUTANTS = (
+    mutant(
+        "running-stuck-unseen",
+        "systemd's watchdog is told of a role that hangs as of one that works",
+        "vastskyd/program.py",
+        ("        if stuck:\n            notify(f", "        if not host:\n            notify(f"),
+        f"{_STUCK}::test_systemd_hears_nothing_more_of_a_host_that_is_stuck",
+    ),
+    mutant(
+        "running-all-at-rest",
+        "the manager forgets volumes that still need something",
+        "vastskyd/manager/state/pending_volumes.py",
+        ("                self._restless[volume.id] = None\n", "                pass\n"),
+        "tests/sim/test_full_pass.py::test_in_a_storm",
+    ),
+    mutant(
+        "running-told-too-early",
+        "after a start, hosts are told what follows from some of the volumes",
+        "vastskyd/manager/service.py",
+        (" and self._knows_all)", ")"),
+        "tests/manager/test_scale.py"
+        "::test_no_host_is_told_anything_before_all_volumes_were_looked_at",
+    ),
+    mutant(
+        "running-stale-states",
+        "a host is not told what became of a volume's other legs",
+        "vastskyd/manager/derived/dependents.py",
+        ("if _of_volume(old) == _of_volume(new):", "if old and new:"),
+        "tests/sim/test_full_pass.py::test_in_a_storm",
+    ),
+    mutant(
+        "running-slow-is-stuck",
+        "a storage host that stops one export server after the other counts as one that hangs",
+        "vastskyd/ports/watchdog.py",
+        ("            finally:\n                self._alive()\n",
+         "            finally:\n                pass\n"),
+        f"{_STUCK}::test_slow_steps_are_steps_however_many",
+    ),
+    mutant(
+        "running-shutdown-holds",
+        "what is held is still held when the host has nobody left to end it",
+        _LETTING_GO,
+        ("force = bool(gone or waiting or refused) and (used or forced)", "force = False"),
+        f"{_SHUTDOWN}::test_a_write_that_waits_for_ever_ends_and_nobody_is_told_that_it_is_done",
+    ),
+    mutant(
+        "running-shutdown-breaks",
+        "a shutdown takes away what is in use and works",
+        _LETTING_GO,
+        ("    if used and not (gone or waiting or refused):\n        return ()\n", ""),
+        f"{_SHUTDOWN}::test_a_volume_in_use_that_works_is_left_alone",
+    ),
+    mutant(
+        "running-takes-anothers",
+        "a host that boots takes a volume from another that is out of reach",
+        _HERE,
+        ("if attached and view.head != me:", "if not me:"),
+        f"{_TAKEN}::test_the_volume_of_another_host_is_left_alone",
+    ),
+    mutant(
+        "running-leaves-anothers",
+        "a host that goes down detaches a volume from the host that took it over",
+        _HERE,
+        ("if not me or view.head != me:", "if not me or not view.head:"),
+        f"{_TAKEN}::test_the_volume_of_another_host_is_left_alone",
+    ),
+)  # fmt: skip

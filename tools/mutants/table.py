@@ -1,0 +1,27 @@
+"""All mutants, by promise."""
+
+from tools.mutants import (
+    callers,
+    connections,
+    disks,
+    durability,
+    epochs,
+    maintenance,
+    managers,
+    mending,
+    quorum,
+    running,
+)
+
+MUTANTS = (
+    *quorum.MUTANTS,
+    *epochs.MUTANTS,
+    *durability.MUTANTS,
+    *disks.MUTANTS,
+    *mending.MUTANTS,
+    *callers.MUTANTS,
+    *connections.MUTANTS,
+    *running.MUTANTS,
+    *maintenance.MUTANTS,
+    *managers.MUTANTS,
+)

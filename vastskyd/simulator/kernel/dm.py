@@ -1,0 +1,467 @@
+"""Simulates device-mapper's linear, leg, mirror and thin devices.
+
+A leg is dm-multipath with queue_if_no_path. Any error fails the path, and without a path I/O waits
+in the device until its table or its queueing changes.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from vastskyd.model.device_names import UUID_PREFIX, LegName, name_when_abandoned
+from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
+from vastskyd.model.units import GRAIN_BYTES
+from vastskyd.ports.devicemapper import DmDevice, LinearTarget, MultipathStatus, PathCondition
+from vastskyd.simulator.faults import Door
+from vastskyd.simulator.kernel.blocks import (
+    CALL_TIMEOUT_S,
+    Bio,
+    Block,
+    IoError,
+    KernelState,
+    MediumError,
+    Op,
+    grains,
+)
+from vastskyd.simulator.kernel.mirror import FakeMirror, HeldError
+from vastskyd.simulator.kernel.nbd import NbdBlock
+from vastskyd.simulator.kernel.pool import FakePool, ThinTable
+from vastskyd.simulator.loop import Signal
+
+REMOVE_TIMEOUT_S = 2.0
+_REMOVE_RETRY_S = 0.25
+
+
+@dataclass(frozen=True)
+class LinearTable:
+    """A table of devices in a row, each with its first grain and the number of grains."""
+
+    ranges: tuple[tuple[Block, int, int], ...]
+
+
+@dataclass
+class MultipathTable:
+    paths: tuple[Block, ...]
+    queues_io: bool = True
+    failed: dict[str, None] = field(default_factory=dict)
+    turn: int = 0
+    _shown: tuple[object, MultipathStatus] | None = field(default=None, compare=False)
+
+    def status(self) -> MultipathStatus:
+        """Made anew only after a change."""
+        now = (self.queues_io, tuple(self.failed))
+        if self._shown is None or self._shown[0] != now:
+            paths = tuple(
+                (p.name, PathCondition.FAILED if p.name in self.failed else PathCondition.ACTIVE)
+                for p in self.paths
+            )
+            self._shown = (now, MultipathStatus(paths, self.queues_io))
+        return self._shown[1]
+
+    def next_path(self) -> Block | None:
+        """The good ones in turn, as the kernel's selectors have it: a dead one is met soon."""
+        good = [path for path in self.paths if path.name not in self.failed]
+        self.turn += 1
+        return good[self.turn % len(good)] if good else None
+
+
+_NO_LEG = MultipathStatus((), queues_io=False)
+
+
+class ErrorTable:
+    """A table that makes all I/O fail."""
+
+
+Table = LinearTable | MultipathTable | FakeMirror | FakePool | ThinTable | ErrorTable
+
+
+class DmBlock(Block):
+    def __init__(self, kernel: KernelState, kernel_name: str, dm_name: str, uuid: str) -> None:
+        super().__init__(kernel, kernel_name, 0)
+        self.dm_name = dm_name
+        self.uuid = uuid
+        self.is_ours = uuid.startswith(UUID_PREFIX)
+        self.table: Table = ErrorTable()
+        self.written_bytes = 0
+        # Of those with a write under way: what ends them.
+        self.programs: dict[str, Callable[[], object]] = {}
+        self._table_changed = Signal()
+        self._suspended = False
+        self._on_paths = 0
+        self._shown: DmDevice | None = None
+        self._is_named = False
+
+    @property
+    def named(self) -> bool:
+        """Whether udev has made its link, which then stays."""
+        self._is_named |= not self.kernel.udev_is_stopped
+        return self._is_named
+
+    def below(self) -> tuple[Block, ...]:
+        """The devices of its table, each once."""
+        if isinstance(self.table, LinearTable):
+            return tuple(dict.fromkeys(block for block, _, _ in self.table.ranges))
+        if isinstance(self.table, FakeMirror | FakePool | ThinTable):
+            return self.table.blocks()
+        return self.table.paths if isinstance(self.table, MultipathTable) else ()
+
+    def shown(self) -> DmDevice:
+        """Made anew only after a change: it is looked at all the time."""
+        users, seen = len(self.users), self._shown
+        now = (users, self.dm_name, self.named, self._suspended)
+        if seen is None or (seen.open_count, seen.name, seen.named, seen.suspended) != now:
+            seen = self._shown = DmDevice(
+                name=self.dm_name,
+                uuid=self.uuid,
+                device=self.path,
+                size_bytes=self.size_bytes,
+                open_count=users,
+                slaves=tuple(below.name for below in self.below()),
+                suspended=self._suspended,
+                named=self.named,
+            )
+        return seen
+
+    def in_flight(self) -> "set[asyncio.Task[object]]":
+        return set[asyncio.Task[object]]().union(*(block.in_flight() for block in self.below()))
+
+    def load(self, table: Table, size_bytes: int) -> None:
+        """Swaps the table; what is held goes to the new one."""
+        old = self.below()
+        self._push_back()
+        self._suspended = False
+        self.table = table
+        self.size_bytes = size_bytes
+        self._shown = None
+        for block in self.below():
+            block.open(self.label)
+        for block in old:
+            block.close(self.label)
+        self.woken()
+
+    async def suspend(self, *, flush: bool = False) -> None:
+        """Until a table is loaded. What has been sent to a path comes back first, however long that
+        takes (drivers/md/dm.c, dm_wait_for_completion). With `flush` that is also what waits for
+        room in a pool."""
+        self._suspended = True
+        if not flush:
+            self._push_back()
+        while self._on_paths:
+            await self._table_changed.wait()
+
+    def _push_back(self) -> None:
+        if isinstance(self.table, ThinTable):
+            self.table.push_back()
+
+    def resume(self) -> None:
+        """Lets I/O go on with the table that the device has."""
+        if isinstance(self.table, ThinTable):
+            self.table.pushed_back = False
+        self._suspended = False
+        self.woken()
+
+    async def quiesce(self) -> None:
+        """Suspends the device. A mirror first ends its copying, which keeps writes waiting."""
+        if isinstance(self.table, FakeMirror):
+            await self.table.stop()
+        await self.suspend()
+
+    @property
+    def suspended(self) -> bool:
+        return self._suspended
+
+    @property
+    def label(self) -> str:
+        return f"held by {self.name} ({self.dm_name})"
+
+    def woken(self) -> None:
+        self._table_changed.fire()
+        self.kernel.notify()
+
+    async def submit(self, bio: Bio) -> object:
+        answer = await self._submit(bio)
+        if bio.op is Op.WRITE:
+            self.written_bytes += GRAIN_BYTES
+        return answer
+
+    async def _submit(self, bio: Bio) -> object:
+        if not 0 <= bio.grain < self.size_bytes // (1 << 20):
+            raise IoError(f"{self.dm_name}: beyond its end, grain {bio.grain}")
+        while True:
+            table = self.table
+            if isinstance(table, ErrorTable):
+                raise IoError(f"{self.dm_name}: error table")
+            if isinstance(table, LinearTable | FakeMirror | FakePool | ThinTable):
+                try:
+                    return await self._sent(table, bio)
+                except HeldError:
+                    await self._replaced(table)
+                    continue
+            path = table.next_path()
+            if path is None or self._suspended:
+                if not table.queues_io:
+                    raise IoError(f"{self.dm_name}: no path")
+                await self._table_changed.wait()
+                continue
+            self._on_paths += 1
+            try:
+                if not isinstance(path, NbdBlock):
+                    await self.kernel.latency()
+                return await path.submit(bio)
+            except IoError as error:
+                hides = isinstance(path, NbdBlock) and not path.tells_of_media
+                if isinstance(error, MediumError) and not hides:
+                    raise
+                if path.name not in table.failed:
+                    table.failed[path.name] = None
+                    self.kernel.notify()
+            finally:
+                self._request_completed()
+
+    def _request_completed(self) -> None:
+        self._on_paths -= 1
+        if self._suspended:
+            self._table_changed.fire()
+
+    async def _replaced(self, table: Table) -> None:
+        """Waits until held I/O can be sent again. Of the tables here only a mirror holds it without
+        being suspended."""
+        while self.table is table and (self._suspended or isinstance(table, FakeMirror)):
+            await self._table_changed.wait()
+
+    async def _sent(
+        self, table: LinearTable | FakeMirror | FakePool | ThinTable, bio: Bio
+    ) -> object:
+        if self._suspended:
+            raise HeldError
+        self._on_paths += 1
+        try:
+            if isinstance(table, LinearTable):
+                return await self._linear(table, bio)
+            if isinstance(table, FakePool):
+                return await table.space.submit(bio)
+            return await table.submit(bio)
+        finally:
+            self._request_completed()
+
+    async def _linear(self, table: LinearTable, bio: Bio) -> object:
+        if bio.op is Op.FLUSH:
+            for block in self.below():
+                await block.submit(bio)
+            return None
+        start = 0
+        for block, first, count in table.ranges:
+            if bio.grain < start + count:
+                return await block.submit(bio.at(first + bio.grain - start))
+            start += count
+        raise IoError(f"{self.dm_name}: no target for grain {bio.grain}")
+
+
+LINK_TIMEOUT_S = 10.0
+
+
+class FakeDm:
+    """Simulates the port for device-mapper."""
+
+    def __init__(self, kernel: KernelState, door: Door) -> None:
+        self._kernel = kernel
+        self._door = door
+
+    def _named(self, name: str) -> DmBlock | None:
+        for block in self._kernel.blocks.values():
+            if isinstance(block, DmBlock) and block.dm_name == name:
+                return block
+        return None
+
+    def _own(self, name: str, uuid: str) -> DmBlock | None:
+        block = self._named(name)
+        if block is not None and block.uuid != uuid:
+            raise ConflictError(f"the device {name} exists as {block.uuid}, not {uuid}")
+        return block
+
+    def _ensure(self, name: str, uuid: str, table: Table, size_bytes: int) -> str:
+        block = self._own(name, uuid)
+        if block is None:
+            block = DmBlock(self._kernel, self._kernel.free_name("dm-"), name, uuid)
+            self._kernel.blocks[block.name] = block
+        block.load(table, size_bytes)
+        return block.path
+
+    async def devices(self) -> tuple[DmDevice, ...]:
+        async with self._door.step("dm.devices"):
+            return tuple(
+                [
+                    block.shown()
+                    for block in self._kernel.blocks.values()
+                    if isinstance(block, DmBlock) and block.is_ours
+                ]
+            )
+
+    async def ensure_linear(
+        self, name: str, uuid: str, targets: tuple[LinearTarget, ...], *, public: bool
+    ) -> str:
+        async with self._door.step("dm.ensure_linear"):
+            await self._ensure_ranges(name, uuid, targets)
+        return await self._linked(name) if public else self._present(name).path
+
+    async def _ensure_ranges(self, name: str, uuid: str, targets: tuple[LinearTarget, ...]) -> None:
+        """A device in use gets its new table when earlier I/O has ended (do_resume in
+        drivers/md/dm-ioctl.c)."""
+        ranges = []
+        for target in targets:
+            below = self._kernel.find(target.device)
+            first, count = grains(target.offset_bytes), grains(target.length_bytes)
+            if target.offset_bytes + target.length_bytes > below.size_bytes:
+                raise DeviceError(f"{name}: {target.device} is too small for its table")
+            ranges.append((below, first, count))
+        table = LinearTable(tuple(ranges))
+        block = self._own(name, uuid)
+        size_bytes = sum(target.length_bytes for target in targets)
+        if block is None:
+            self._ensure(name, uuid, table, size_bytes)
+        elif block.table != table:
+            what, key = f"set up {name}", f"dm:{name}"
+            swap = self._swap(block, table, size_bytes)
+            await self._kernel.call(what, swap, CALL_TIMEOUT_S, exclusive_key=key)
+
+    def _present(self, name: str) -> DmBlock:
+        block = self._named(name)
+        if block is None:
+            raise NotFoundError(f"there is no device {name}")
+        return block
+
+    async def _linked(self, name: str) -> str:
+        """Waits for udev's link."""
+        made = self._present(name)
+        if not made.named:
+            await asyncio.sleep(LINK_TIMEOUT_S)
+            if not made.named:
+                raise DeviceError(f"udev has not made the link of {name}")
+        return made.path
+
+    async def ensure_leg(self, name: LegName, paths: tuple[str, ...], size_bytes: int) -> str:
+        async with self._door.step("dm.ensure_leg"):
+            blocks = tuple(self._kernel.find(path) for path in paths)
+            if not blocks:
+                raise DeviceError("a leg needs a path")
+            for below in blocks:
+                if below.size_bytes < size_bytes:  # an unconnected NBD device has no size
+                    raise DeviceError(f"{name.dm_name()}: {below.name} is too small")
+            block = self._own(name.dm_name(), name.dm_uuid())
+            if block is not None and self._same_leg(block, blocks, size_bytes):
+                return block.path
+            table = MultipathTable(blocks)
+            if block is None or not isinstance(block.table, MultipathTable):
+                return self._ensure(name.dm_name(), name.dm_uuid(), table, size_bytes)
+            what = f"set up {name.dm_name()}"
+            swap = self._swap(block, table, size_bytes)
+            await self._kernel.call(what, swap, CALL_TIMEOUT_S, exclusive_key=f"dm:{name}")
+            return block.path
+
+    @staticmethod
+    async def _swap(block: DmBlock, table: Table, size_bytes: int) -> None:
+        await block.suspend()
+        block.load(table, size_bytes)
+
+    @staticmethod
+    def _same_leg(block: DmBlock, paths: tuple[Block, ...], size_bytes: int) -> bool:
+        """Then failed paths stay failed: nothing is reloaded."""
+        table = block.table
+        same = isinstance(table, MultipathTable) and table.queues_io and table.paths == paths
+        return same and block.size_bytes == size_bytes
+
+    async def leg_status(self, name: LegName) -> MultipathStatus:
+        async with self._door.step("dm.leg_status"):
+            table = self._leg(name).table
+            return table.status() if isinstance(table, MultipathTable) else _NO_LEG
+
+    async def stop_queueing(self, name: LegName) -> None:
+        async with self._door.step("dm.release_leg"):
+            block = self._leg(name)
+            if isinstance(block.table, MultipathTable):
+                block.table.queues_io = False
+                block.woken()
+
+    async def retry_leg(self, name: LegName) -> None:
+        async with self._door.step("dm.retry_leg"):
+            block = self._leg(name)
+            if isinstance(block.table, MultipathTable):
+                block.table.failed.clear()
+                block.woken()
+
+    def _leg(self, name: LegName) -> DmBlock:
+        block = self._own(name.dm_name(), name.dm_uuid())
+        if block is None:
+            raise NotFoundError(f"there is no device {name.dm_name()}")
+        return block
+
+    async def replace_with_error(self, name: str) -> None:
+        async with self._door.step("dm.replace_with_error"):
+            block = self._named(name)
+            if block is None:
+                raise NotFoundError(f"there is no device {name}")
+            await self._local_io_done(block)
+            block.load(ErrorTable(), block.size_bytes)
+
+    async def _local_io_done(self, block: DmBlock) -> None:
+        """A suspend waits for what a disk of this host has taken. What is on its way to other
+        hosts it need not wait for: their fence is the export's end."""
+        if left := block.in_flight():
+            await asyncio.wait(left)
+
+    async def end_writers(self, name: str) -> tuple[str, ...]:
+        async with self._door.step("dm.end_writers"):
+            block = self._named(name)
+            if block is None:
+                raise NotFoundError(f"there is no device {name}")
+            killed = tuple(block.programs)
+            for end in list(block.programs.values()):
+                end()
+            block.programs.clear()
+            return killed
+
+    async def rename(self, name: str, new_name: str) -> None:
+        async with self._door.step("dm.rename"):
+            block = self._named(name)
+            if block is None:
+                raise NotFoundError(f"there is no volume {name}")
+            if self._named(new_name) is not None:
+                raise BusyError(f"there is a device {new_name}")
+            block.dm_name = new_name
+
+    async def abandon(self, name: str) -> None:
+        async with self._door.step("dm.abandon"):
+            block = self._named(name)
+            wreck = None if block is None else name_when_abandoned(block.uuid)
+            if block is None or wreck is None:
+                raise NotFoundError(f"there is no volume {name}")
+            block.load(ErrorTable(), block.size_bytes)
+            block.dm_name = wreck
+            for user in [user for user in block.users if user.startswith("mounted on ")]:
+                block.close(user)
+
+    async def written_bytes(self, device: str) -> int:
+        async with self._door.step("dm.written_bytes"):
+            block = self._kernel.find(device)
+            if not isinstance(block, DmBlock):
+                raise DeviceError(f"{device} is not device-mapper's")
+            return block.written_bytes
+
+    async def remove(self, name: str) -> None:
+        async with self._door.step("dm.remove"):
+            deadline_s = asyncio.get_running_loop().time() + REMOVE_TIMEOUT_S
+            while (block := self._named(name)) is not None:
+                if not block.users:
+                    if isinstance(block.table, FakeMirror):
+                        await self._kernel.call(f"remove {name}", block.quiesce(), CALL_TIMEOUT_S)
+                    block.load(ErrorTable(), 0)
+                    del self._kernel.blocks[block.name]
+                    return
+                if asyncio.get_running_loop().time() >= deadline_s:
+                    raise BusyError(f"{name} is in use: {', '.join(block.users)}")
+                await asyncio.sleep(_REMOVE_RETRY_S)
+
+    async def holders(self, name: str) -> tuple[str, ...]:
+        async with self._door.step("dm.holders"):
+            block = self._named(name)
+            return () if block is None else tuple(block.users)

@@ -1,0 +1,224 @@
+"""Simulates the export servers of a storage host. They go on when vastskyd ends, but not when the
+power fails."""
+
+import asyncio
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from vastskyd.model.errors import (
+    BusyError,
+    ConflictError,
+    DeviceError,
+    NotFoundError,
+    UnreachableError,
+)
+from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.records import Encryption, Transport
+from vastskyd.ports.transport import Export, ExportServer
+from vastskyd.simulator.faults import Door
+from vastskyd.simulator.kernel.blocks import Bio, Block, Op
+from vastskyd.simulator.kernel.disks import DiskBlock
+from vastskyd.simulator.kernel.dm import DmBlock
+
+if TYPE_CHECKING:
+    from vastskyd.simulator.kernel.host import FakeHost
+
+ENDED_LOOK_S = 60.0
+DRAIN_TIMEOUT_S = 10.0
+END_PATHS_S = 3.0
+
+
+class Served:
+    """An export of a running server. Once it is `closed`, no request reaches `block` through it any
+    more."""
+
+    def __init__(self, host: "FakeHost", export: Export, block: Block) -> None:
+        self.host = host
+        self.export = export
+        self.block = block
+        self.closed = False
+        self.taken: dict[asyncio.Task[object], None] = {}
+        self._label = f"opened by qemu-storage-daemon for {export.head}"
+        block.open(self._label)
+
+    def takes_time(self) -> bool:
+        """Returns whether a request may outlast its connection."""
+        return self.host.late is not None or _is_slow(self.block)
+
+    def take(self, bio: Bio) -> "asyncio.Task[object]":
+        """Carries out a request that the server has read, even if its connection ends. Only a
+        client that is still connected gets an answer (QEMU, nbd/server.c, nbd_trip)."""
+        task = self.host.kernel.spawn(self._do(bio))
+        self.taken[task] = None
+        task.add_done_callback(lambda ended: self.taken.pop(ended, None))
+        return task
+
+    async def _do(self, bio: Bio) -> object:
+        if self.host.late is not None:
+            await asyncio.sleep(self.host.late())
+        return await self.submit(bio)
+
+    async def submit(self, bio: Bio) -> object:
+        """Does the I/O in one indivisible step: see DiskBlock. NBD servers flush each write before
+        they answer it; the kernel's targets do not."""
+        result = await self.block.submit(bio)
+        if bio.op is Op.WRITE and self.export.transport is Transport.NBD:
+            await self.block.submit(Bio(Op.FLUSH, 0))
+        return result
+
+    def close(self) -> None:
+        if not self.closed:
+            self.closed = True
+            self.block.close(self._label)
+
+
+def _is_slow(block: Block) -> bool:
+    return any(disk.media.slow_s > 0 for disk in _disks_below(block))
+
+
+def _disks_below(block: Block) -> "Iterator[DiskBlock]":
+    if isinstance(block, DiskBlock):
+        yield block
+    elif isinstance(block, DmBlock):
+        for below in block.below():
+            yield from _disks_below(below)
+
+
+class ServerProcess:
+    def __init__(self, spec: ExportServer) -> None:
+        self.head = spec.head
+        self.port = spec.port
+        self.addresses: tuple[str, ...] = spec.addresses
+        self.encryption: Encryption = spec.encryption
+        self.exports: dict[ExtentId, Served] = {}
+
+    def die(self) -> None:
+        for served in self.exports.values():
+            served.close()
+        self.exports.clear()
+
+
+class FakeExports:
+    """Simulates the target of one storage host."""
+
+    def __init__(self, host: "FakeHost", door: Door) -> None:
+        self._host = host
+        self._kernel = host.kernel
+        self._door = door
+
+    async def exports(self) -> tuple[Export, ...]:
+        async with self._door.step("exports.exports"):
+            return tuple(
+                served.export
+                for server in self._host.servers.values()
+                for served in server.exports.values()
+            )
+
+    async def servers(self) -> tuple[NodeId, ...]:
+        async with self._door.step("exports.servers"):
+            return tuple(self._host.servers)
+
+    async def running(self) -> tuple[ExportServer, ...]:
+        async with self._door.step("exports.running"):
+            return tuple(
+                ExportServer(server.head, server.port, server.addresses, server.encryption)
+                for server in self._host.servers.values()
+            )
+
+    async def ensure_server(self, server: ExportServer) -> None:
+        """Starts a new process if the port or encryption differs. New addresses do not need one."""
+        async with self._door.step("exports.ensure_server"):
+            await self._kernel.latency()
+            old = self._host.servers.get(server.head)
+            if old is not None and (old.port, old.encryption) == (server.port, server.encryption):
+                old.addresses = server.addresses
+                return
+            if any(
+                process.port == server.port and process.head != server.head
+                for process in self._host.servers.values()
+            ):
+                raise DeviceError(f"port {server.port} is in use")
+            self._host.kill_export_server(server.head, asked=True)
+            self._host.servers[server.head] = ServerProcess(server)
+
+    async def stop_server(self, head: NodeId) -> None:
+        async with self._door.step("exports.stop_server"):
+            await self._kernel.latency()
+            self._host.kill_export_server(head, asked=True)
+
+    async def add(self, export: Export, device: str) -> None:
+        async with self._door.step("exports.add"):
+            await self._kernel.latency()
+            for running in (
+                served.export
+                for process in self._host.servers.values()
+                for served in process.exports.values()
+                if served.export.extent == export.extent
+            ):
+                if running == export:
+                    return
+                raise ConflictError(
+                    f"{export.extent} is served to {running.head} at epoch {running.epoch}"
+                )
+            server = self._host.servers.get(export.head)
+            if server is None:
+                raise DeviceError(f"no export server runs for {export.head}")
+            try:
+                block = self._kernel.find(device)
+            except NotFoundError as error:  # QEMU has one class of errors
+                raise DeviceError(f"could not open {device}") from error
+            server.exports[export.extent] = Served(self._host, export, block)
+
+    async def remove(self, head: NodeId, extent: ExtentId) -> None:
+        async with self._door.step("exports.remove"):
+            await self._kernel.latency()
+            server = self._host.servers.get(head)
+            served = None if server is None else server.exports.get(extent)
+            if server is None or served is None:
+                return
+            served.close()
+            self._host.network.changed.fire()
+            await self._drained(served)
+            server.exports.pop(extent, None)
+
+    async def end_paths(self, head: NodeId, extent: ExtentId, epoch: int) -> None:
+        async with self._door.step("exports.end_paths"):
+            await self._kernel.latency()
+            server = self._host.servers.get(head)
+            served = None if server is None else server.exports.get(extent)
+            if server is None or served is None or served.export.epoch != epoch:
+                raise NotFoundError(f"{extent} is not served to {head} at epoch {epoch}")
+            served.close()
+            self._host.network.changed.fire()
+            if await self._left(served, END_PATHS_S):
+                # As the real one: it is gone once they have ended, and `add` serves it again.
+                self._kernel.spawn(self._forget(server, served))
+                raise BusyError(f"the disk of {extent} still holds requests")
+            server.exports[extent] = Served(self._host, served.export, served.block)
+
+    async def _forget(self, server: ServerProcess, served: Served) -> None:
+        await self._left(served, None)
+        if server.exports.get(served.export.extent) is served:
+            del server.exports[served.export.extent]
+
+    async def _drained(self, served: Served) -> None:
+        """Waits until the disk has answered. QEMU closes the device only then."""
+        if await self._left(served, DRAIN_TIMEOUT_S):
+            why = f"the server for {served.export.head} does not answer"
+            raise UnreachableError(why)
+
+    @staticmethod
+    async def _left(served: Served, timeout_s: float | None) -> "set[asyncio.Task[object]]":
+        """Returns the requests that the disk still holds after that time."""
+        left = {*served.taken, *served.block.in_flight()}
+        if left:
+            _, left = await asyncio.wait(left, timeout=timeout_s)
+        return left
+
+    async def ended(self) -> NodeId:
+        while not self._host.servers_ended:
+            await self._host.network.changed.wait_for(ENDED_LOOK_S)
+            self._door.check()
+        head = next(iter(self._host.servers_ended))
+        del self._host.servers_ended[head]
+        return head

@@ -1,0 +1,213 @@
+"""Simulates device-mapper's mirror target with the feature handle_errors.
+
+It follows drivers/md/dm-raid1.c, dm-log.c and dm-region-hash.c. A region of the log is a grain.
+"""
+
+import asyncio
+from dataclasses import dataclass
+from typing import Literal
+
+from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op
+
+LOG_GRAIN = 0
+
+# What is taken for equal: all, nothing, or what the log does not name.
+Sync = Literal["nosync", "sync", ""]
+
+
+class HeldError(Exception):
+    """The mirror keeps the write until it gets another table (do_failures, hold_bio)."""
+
+
+@dataclass(frozen=True)
+class MirrorLog:
+    """The log on a leg. A bit is set for each region without writes under way."""
+
+    clean: int
+
+
+@dataclass(frozen=True)
+class MirrorLeg:
+    """A device, and the grain where the mirror's data begins there."""
+
+    block: Block
+    first: int
+
+
+class FakeMirror:
+    """A mirror's table. With one leg it is a linear one. Without a `log` it keeps none."""
+
+    def __init__(
+        self,
+        kernel: KernelState,
+        legs: tuple[MirrorLeg, ...],
+        grain_count: int,
+        sync: Sync,
+        log: Block | None = None,
+    ) -> None:
+        self.legs = legs
+        self.sync = sync
+        self.log = log if len(legs) > 1 else None
+        self.grain_count = grain_count
+        self.everything = (1 << grain_count) - 1
+        self.in_sync = self.everything
+        self.clean = self.everything
+        self.failed: dict[str, None] = {}
+        self._kernel = kernel
+        self._logged: int | None = None
+        self._log_lock = asyncio.Lock()
+        self._regions: dict[int, asyncio.Lock] = {}
+        self._default = 0
+        self._recovery: asyncio.Task[None] | None = None
+        self._stopped = False
+
+    def blocks(self) -> tuple[Block, ...]:
+        return tuple(leg.block for leg in self.legs)
+
+    @property
+    def unlogged(self) -> bool:
+        return len(self.legs) > 1 and self.log is None
+
+    async def resume(self) -> None:
+        """Reads and writes the log, and starts copying what is not in sync (disk_resume)."""
+        if len(self.legs) == 1:
+            return
+        self.clean = self.everything if self.sync == "nosync" else 0
+        if not self.sync and self.log is not None:
+            try:
+                found = await self.log.submit(Bio(Op.READ_META, LOG_GRAIN))
+            except IoError:
+                self._fail(self.log)
+            else:
+                self.clean = found.clean if isinstance(found, MirrorLog) else 0
+        self.in_sync = self.clean
+        await self._write_log()
+        if self.in_sync != self.everything:
+            self._recovery = self._kernel.spawn(self._recover())
+
+    async def stop(self) -> None:
+        """Ends copying after the region under way, and writes the log (mirror_presuspend)."""
+        self._stopped = True
+        if self._recovery is not None and not self._recovery.done():
+            await asyncio.wait((self._recovery,))
+        await self._write_log()
+
+    async def submit(self, bio: Bio) -> object:
+        """Raises HeldError if the write has to wait for another table."""
+        if len(self.legs) == 1:
+            return await self._send(self.legs[0], bio)
+        if bio.op is Op.FLUSH:
+            await self._to_all(bio)
+            return None
+        bit = 1 << bio.grain
+        if bio.op is Op.READ:
+            return await self._read(bio, bit)
+        async with self._region(bit):
+            await self._write(bio, bit)
+        return None
+
+    @staticmethod
+    async def _send(leg: MirrorLeg, bio: Bio) -> object:
+        return await leg.block.submit(bio if bio.op is Op.FLUSH else bio.at(leg.first + bio.grain))
+
+    def _region(self, bit: int) -> asyncio.Lock:
+        """Returns the lock that separates copying from writing, and orders overlapping writes."""
+        return self._regions.setdefault(bit, asyncio.Lock())
+
+    def _fail(self, block: Block) -> None:
+        """Notes the error. Reads go elsewhere from now on, unless that could be outdated."""
+        self.failed[block.name] = None
+        if block is self.legs[self._default].block and self.in_sync == self.everything:
+            good = [n for n, leg in enumerate(self.legs) if leg.block.name not in self.failed]
+            self._default = good[0] if good else self._default
+        self._kernel.notify()
+
+    def _log_failed(self) -> bool:
+        return self.log is not None and self.log.name in self.failed
+
+    async def _read(self, bio: Bio, bit: int) -> object:
+        first = self.legs[self._default]
+        legs = [first, *(leg for leg in self.legs if leg is not first)]
+        for leg in legs if self.in_sync & bit else legs[:1]:
+            if leg.block.name not in self.failed:
+                try:
+                    return await self._send(leg, bio)
+                except IoError:
+                    self._fail(leg.block)
+        raise IoError("mirror: no leg can be read")
+
+    async def _write(self, bio: Bio, bit: int) -> None:
+        if not self.in_sync & bit:
+            if self.failed:
+                raise HeldError
+            await self._send(self.legs[self._default], bio)
+            return
+        self.clean &= ~bit
+        await self._write_log()
+        if self._log_failed():
+            raise HeldError
+        try:
+            await self._to_all(bio)
+        except (HeldError, IoError):
+            self.in_sync &= ~bit
+            raise
+        self.clean |= bit
+        self._kernel.spawn(self._write_log())
+
+    async def _to_all(self, bio: Bio) -> None:
+        """Returns once all legs have it. Raises IoError if no leg is left that works."""
+        answers = await asyncio.gather(
+            *(self._kernel.spawn(self._try(leg, bio)) for leg in self.legs)
+        )
+        if all(answers):
+            return
+        if len(self.failed) == len(self.legs):
+            raise IoError("mirror: all legs failed")
+        raise HeldError
+
+    async def _try(self, leg: MirrorLeg, bio: Bio) -> bool:
+        try:
+            await self._send(leg, bio)
+        except IoError:
+            self._fail(leg.block)
+            return False
+        return True
+
+    async def _write_log(self) -> None:
+        if self.log is None:
+            return
+        async with self._log_lock:
+            if self._logged == self.clean or self._log_failed():
+                return
+            clean = self.clean
+            try:
+                await self.log.submit(Bio(Op.WRITE_META, LOG_GRAIN, MirrorLog(clean)))
+            except IoError:
+                self._fail(self.log)
+            else:
+                self._logged = clean
+
+    async def _recover(self) -> None:
+        """Copies one region after the other from the first leg. One that fails stays out of
+        sync."""
+        for grain in range(self.grain_count):
+            bit = 1 << grain
+            if self._stopped:
+                return
+            if not self.in_sync & bit:
+                async with self._region(bit):
+                    await self._copy(grain, bit)
+        self._kernel.notify()
+
+    async def _copy(self, grain: int, bit: int) -> None:
+        source = self.legs[self._default]
+        try:
+            value = await self._send(source, Bio(Op.READ, grain))
+        except IoError:
+            self._fail(source.block)
+            return
+        bio = Bio(Op.WRITE, grain, value)
+        if all([await self._try(leg, bio) for leg in self.legs if leg is not source]):
+            self.in_sync |= bit
+            self.clean |= bit
+            await self._write_log()

@@ -1,0 +1,240 @@
+"""Simulates the records that several managers share: a member of the store on each of their hosts,
+of which a majority has to reach each other."""
+
+import asyncio
+import random
+from collections.abc import Callable, Coroutine, Iterable, Iterator
+from typing import Any
+
+from vastskyd.model.errors import NotLeadingError, UnreachableError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.records import Node
+from vastskyd.ports.shared_records import LEAD_S
+from vastskyd.simulator.faults import Door
+from vastskyd.simulator.network import FakeNetwork
+from vastskyd.simulator.store import MemoryStore
+
+ANSWER_LIMIT_S = 2.0
+# How much later a request is done whose answer is lost.
+LATE_MOST_S = 10.0
+
+Puts = tuple[tuple[str, str, bytes], ...]
+Deletes = tuple[tuple[str, str], ...]
+
+
+class SharedMembers:
+    """What all members have together."""
+
+    def __init__(
+        self, network: FakeNetwork, spawn: Callable[[Coroutine[Any, Any, Any]], object]
+    ) -> None:
+        self.votes: dict[str, bool] = {}
+        """Whether the member on each host votes."""
+        self.running: dict[str, None] = {}
+        self.records = MemoryStore()
+        self.opening = 0
+        self.leader = NodeId("")
+        self.leads_until_s = 0.0
+        self.spawn = spawn
+        self.network = network
+
+    def answers(self, at: str) -> bool:
+        """Whether the member there and enough others reach each other."""
+        voting = [name for name, votes in self.votes.items() if votes]
+        near = [
+            name
+            for name in voting
+            if name in self.running
+            and self.network.hosts[name].powered
+            and (name == at or self.network.control_ok(at, name))
+        ]
+        return at in self.running and len(near) * 2 > len(voting)
+
+    def commit(self, opening: int, puts: Puts, deletes: Deletes) -> None:
+        if opening != self.opening:
+            raise NotLeadingError("another manager has opened the records since")
+        self.records.commit(puts, deletes)
+
+
+class FakeSharedRecords:
+    """ports.SharedRecords of one daemon."""
+
+    def __init__(
+        self,
+        members: SharedMembers,
+        node: NodeId,
+        door: Door,
+        rng: random.Random,
+        own: MemoryStore,
+    ) -> None:
+        """`own` is the database of this host."""
+        self._own = own
+        self._members = members
+        self._node = node
+        self._door = door
+        self._rng = rng
+
+    async def ask(self) -> None:
+        """Takes as long as an answer, or raises UnreachableError if none comes."""
+        self._door.check()
+        await asyncio.sleep(self._rng.uniform(0.001, 0.02))
+        if not self._members.answers(self._node):
+            await asyncio.sleep(ANSWER_LIMIT_S)
+            raise UnreachableError("too few managers reach each other")
+
+    @property
+    def are_used(self) -> bool:
+        return not self._own.records
+
+    async def fill(self, rows: Iterable[tuple[str, str, bytes]]) -> None:
+        await self.ask()
+        self._members.records.records.clear()
+        self._members.records.commit(tuple(rows), ())
+
+    async def last_known(self) -> Iterable[tuple[str, str, bytes]]:
+        self._door.check()
+        return self._members.records.rows()
+
+    async def claim(self) -> NodeId:
+        await self.ask()
+        members, now_s = self._members, asyncio.get_running_loop().time()
+        if members.leader == self._node or now_s >= members.leads_until_s:
+            members.leader, members.leads_until_s = self._node, now_s + LEAD_S
+        return members.leader
+
+    async def resign(self) -> None:
+        await self.ask()
+        if self._members.leader == self._node:
+            self._members.leads_until_s = 0.0
+
+    async def open(self) -> "SharedStore":
+        await self.ask()
+        self._members.opening += 1
+        return SharedStore(self, self._members, self._door, self._rng)
+
+
+class SharedStore:
+    """ports.Store: a commit without an answer may be done later, and none follows it."""
+
+    def __init__(
+        self, port: FakeSharedRecords, members: SharedMembers, door: Door, rng: random.Random
+    ) -> None:
+        self._port = port
+        self._members = members
+        self._door = door
+        self._rng = rng
+        self._opening = members.opening
+        self._is_closed = False
+
+    def load(self) -> dict[str, dict[str, bytes]]:
+        return self._members.records.load()
+
+    def rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
+        return self._members.records.rows(kind)
+
+    def commit(self, puts: Puts, deletes: Deletes) -> None:
+        self._members.commit(self._opening, puts, deletes)
+
+    async def commit_in_thread(self, puts: Puts, deletes: Deletes) -> None:
+        if self._is_closed:
+            raise UnreachableError("the records are closed: an answer is missing")
+        self._door.point_now("store.commit")
+        try:
+            await self._port.ask()
+            if self._rng.random() < 0.01:
+                raise UnreachableError("the answer was lost")
+        except UnreachableError:
+            self._is_closed = True
+            if self._rng.random() < 0.5:
+                self._members.spawn(self._commit_late(puts, deletes))
+            raise
+        self.commit(puts, deletes)
+        self._door.point_now("store.commit.done")
+        await asyncio.sleep(self._rng.uniform(0.001, 0.02))
+
+    async def _commit_late(self, puts: Puts, deletes: Deletes) -> None:
+        """A request that is still on its way."""
+        await asyncio.sleep(self._rng.uniform(0, LATE_MOST_S))
+        if self._opening == self._members.opening:
+            self.commit(puts, deletes)
+
+
+class FakeManagerMembers:
+    """ports.ManagerMembers of one daemon."""
+
+    def __init__(self, members: SharedMembers, host: str, door: Door) -> None:
+        self._members = members
+        self._host = host
+        self._door = door
+
+    def can_start(self) -> bool:
+        return True
+
+    async def found(self) -> None:
+        await self._door.point("members.found")
+        self._members.votes = {self._host: True}
+        self._members.running[self._host] = None
+        await self._door.point("members.found.done")
+
+    async def members(self) -> dict[str, bool]:
+        await self._ask("members.list")
+        hosts = self._members.network.hosts
+        return {hosts[name].addresses[0]: votes for name, votes in self._members.votes.items()}
+
+    async def add(self, node: Node) -> str:
+        await self._ask("members.add")
+        self._members.votes.setdefault(node.id, False)
+        return f"member {node.id}"
+
+    async def promote(self, address: str) -> bool:
+        await self._ask("members.promote")
+        name = self._name(address)
+        if name not in self._members.running or not self._members.network.control_ok(
+            self._host, name
+        ):
+            return False
+        self._members.votes[name] = True
+        return True
+
+    async def remove(self, address: str) -> None:
+        await self._ask("members.remove")
+        name = self._name(address)
+        self._members.votes.pop(name, None)
+        self._members.running.pop(name, None)
+
+    async def start(self, membership: str) -> None:
+        await self._door.point("members.start")
+        assert membership == f"member {self._host}"
+        if self._host in self._members.votes:
+            self._members.running[self._host] = None
+
+    async def end(self) -> None:
+        await self._door.point("members.end")
+        self._members.running.pop(self._host, None)
+
+    def _name(self, address: str) -> str:
+        host = self._members.network.host_at(address)
+        assert host is not None
+        return host.name
+
+    async def _ask(self, point: str) -> None:
+        await self._door.point(point)
+        if not self._members.answers(self._host):
+            raise UnreachableError("too few managers reach each other")
+
+
+class FakeGenerationMemory:
+    """ports.GenerationMemory. Says if a host forgets, or goes back."""
+
+    def __init__(self, kept: dict[str, int], host: str, failed: Callable[[str], None]) -> None:
+        self._kept = kept
+        self._host = host
+        self._failed = failed
+
+    def read(self) -> int:
+        return self._kept.get(self._host, 0)
+
+    def write(self, generation: int) -> None:
+        if generation <= self.read():
+            self._failed(f"{self._host} goes back to generation {generation}")
+        self._kept[self._host] = generation

@@ -1,0 +1,469 @@
+"""Simulates a cluster: hosts, network, clock and daemons, and the faults that happen to them.
+
+Make a World inside `loop.run`. A factory makes each daemon from its `DaemonPorts`. A crash or a
+power failure ends the daemon with all of its tasks, and a restart calls the factory again.
+"""
+
+import asyncio
+import contextvars
+import random
+from collections.abc import Callable, Coroutine, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Protocol, cast
+
+from vastskyd.model.errors import DamagedError, DeviceError, NoSpaceError, NotFoundError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.records import Role
+from vastskyd.ports.store import DatabaseFile, Store
+from vastskyd.simulator.faults import DaemonCrash, Door, FaultPlan, NoFaults
+from vastskyd.simulator.kernel.contents import Contents
+from vastskyd.simulator.kernel.disks import FakeDisks, FakeMedia
+from vastskyd.simulator.kernel.exports import FakeExports
+from vastskyd.simulator.kernel.host import FakeHost, FakeKernel
+from vastskyd.simulator.kernel.smart import FakeSmart
+from vastskyd.simulator.kernel.write_cache import WriteCache
+from vastskyd.simulator.loop import SimClock, SimLoop, context_of
+from vastskyd.simulator.network import FakeNetwork
+from vastskyd.simulator.peers import SimPeers, keep_session
+from vastskyd.simulator.shared_records import (
+    FakeGenerationMemory,
+    FakeManagerMembers,
+    FakeSharedRecords,
+    SharedMembers,
+)
+from vastskyd.simulator.store import MemoryStore
+
+_OWNER: contextvars.ContextVar["Daemon"] = contextvars.ContextVar("owner")
+
+
+@dataclass(frozen=True)
+class DaemonPorts:
+    """All ports that a daemon gets."""
+
+    node: NodeId
+    roles: tuple[Role, ...]
+    addresses: tuple[str, ...]
+    kernel: FakeKernel
+    exports: FakeExports
+    disks: FakeDisks
+    smart: FakeSmart
+    database: DatabaseFile
+    shared: FakeSharedRecords
+    members: FakeManagerMembers
+    generation: FakeGenerationMemory
+    peers: SimPeers
+    clock: SimClock
+
+
+class Program(Protocol):
+    async def run(self) -> None:
+        """Until it is killed: returning or raising is a bug."""
+
+
+Factory = Callable[[DaemonPorts], Program]
+
+
+class Daemon:
+    """A process of a host's vastskyd, from its start to its end."""
+
+    def __init__(self, world: "World", host: FakeHost, factory: Factory) -> None:
+        self.factory = factory
+        self.tasks: dict[asyncio.Task[Any], None] = {}
+        context = context_of(host.name)
+        context.run(_OWNER.set, self)
+        self.door = Door(world, host.name, context)
+        self.ports = world.ports(host.name, self.door)
+
+    def kill(self) -> None:
+        self.door.closed = True
+        for task in list(self.tasks):
+            task.cancel()
+
+    def ended(self, task: asyncio.Task[Any]) -> None:
+        self.tasks.pop(task, None)
+        if self.door.closed and not task.cancelled():
+            task.exception()
+
+
+class GuardedStore:
+    """ports.Store of one daemon: its commit may be the last thing it does. `full` is the file
+    system that it is on, `take_s` draws how long a commit takes."""
+
+    def __init__(
+        self,
+        store: MemoryStore,
+        door: Door,
+        full: Callable[[], bool],
+        take_s: Callable[[], float],
+    ) -> None:
+        self._store = store
+        self._door = door
+        self._full = full
+        self._take_s = take_s
+
+    def load(self) -> dict[str, dict[str, bytes]]:
+        self._door.point_now("store.load")
+        return self._store.load()
+
+    def rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
+        self._door.point_now("store.load")
+        return self._store.rows(kind)
+
+    def commit(
+        self, puts: tuple[tuple[str, str, bytes], ...], deletes: tuple[tuple[str, str], ...]
+    ) -> None:
+        self._door.point_now("store.commit")
+        if self._full():
+            raise NoSpaceError("cluster.db: database or disk is full", hint="make room")
+        self._store.commit(puts, deletes)
+        self._door.point_now("store.commit.done")
+
+    async def commit_in_thread(
+        self, puts: tuple[tuple[str, str, bytes], ...], deletes: tuple[tuple[str, str], ...]
+    ) -> None:
+        takes_s = self._take_s()
+        await asyncio.sleep(takes_s)
+        self.commit(puts, deletes)
+        await asyncio.sleep(takes_s)  # who dies now never hears of it
+
+
+class FakeDatabaseFile:
+    """ports.Vault of one daemon over records that outlive it."""
+
+    def __init__(
+        self,
+        store: MemoryStore,
+        door: Door,
+        is_full: Callable[[], bool],
+        take_s: Callable[[], float],
+    ) -> None:
+        self._store = store
+        self._door = door
+        self._is_full = is_full
+        self._take_s = take_s
+
+    def open(self) -> Store:
+        self._door.point_now("store.open")
+        if self._store.unreadable:
+            raise DeviceError(self._store.unreadable)
+        if self._store.damage:
+            raise DamagedError(f"the database is damaged: {self._store.damage}")
+        if self._store.missing:
+            raise NotFoundError("the database is missing")
+        return GuardedStore(self._store, self._door, self._is_full, self._take_s)
+
+    def restored(self) -> Iterator[tuple[str, str, bytes]]:
+        return MemoryStore(self._store.restored).rows()
+
+    def archive(self, now_s: float) -> str:
+        self._door.point_now("store.set_aside")
+        return self._store.archive()
+
+    def replace(self, puts: tuple[tuple[str, str, bytes], ...], now_s: float) -> str:
+        self._door.point_now("store.renew")
+        if self._is_full():
+            raise NoSpaceError("the new records cannot be written", hint="make room")
+        kept = self._store.archive()
+        self._door.point_now("store.renew.aside")
+        self._store.replace(puts)
+        self._door.point_now("store.renew.done")
+        return kept
+
+
+class World:
+    """`trace` has every point passed and every event, while `tracing`. `failures` are bugs of the
+    daemons.
+
+    `restart_s`: how long after a crash systemd starts the daemon again; None: never.
+    `reboot_s`: how long after a power cut the host comes back; None: never.
+    `slow_commits`: how many of the managers' commits, of one, take seconds.
+    """
+
+    def __init__(
+        self,
+        seed: int,
+        plan: FaultPlan | None = None,
+        *,
+        restart_s: float | None = None,
+        reboot_s: float | None = None,
+    ) -> None:
+        self.seed = seed
+        self.plan: FaultPlan = NoFaults() if plan is None else plan
+        self.restart_s = restart_s
+        self.reboot_s = reboot_s
+        self.network = FakeNetwork()
+        self.contents = Contents()
+        self.hosts = self.network.hosts
+        self.daemons: dict[str, Daemon] = {}
+        self.stores: dict[str, MemoryStore] = {}
+        self.full_stores: dict[str, None] = {}
+        self.shared = SharedMembers(self.network, self.spawn)
+        self.generations: dict[str, int] = {}
+        self.slow_commits = 0.01
+        self.tracing = True
+        self.trace: list[str] = []
+        self.failures: list[str] = []
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+        self._lives = 0
+        self._connected: set[frozenset[str]] = set()
+        self._factories: dict[str, Factory] = {}
+        asyncio.get_running_loop().set_task_factory(cast(Any, _new_task))
+
+    def rng(self, purpose: str) -> random.Random:
+        """A stream of its own for each purpose: one more draw in one does not shift another."""
+        return random.Random(f"{self.seed}:{purpose}")
+
+    def now_s(self) -> float:
+        return asyncio.get_running_loop().time()
+
+    def log(self, text: str) -> None:
+        if self.tracing:
+            self.trace.append(f"{self.now_s():.6f} {text}")
+
+    def spawn(self, coro: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        """A task of the world's own, which no daemon's death ends."""
+        task = contextvars.Context().run(asyncio.get_running_loop().create_task, coro)
+        self._tasks[task] = None
+        task.add_done_callback(lambda ended: self._tasks.pop(ended, None))
+        return task
+
+    # --- hosts ---------------------------------------------------------------------------------
+
+    def add_host(
+        self,
+        name: str,
+        *roles: Role,
+        disks: int = 0,
+        disk_bytes: int = 256 << 20,
+        networks: int = 2,
+    ) -> FakeHost:
+        """Its disks have the serials NAME-0, NAME-1, and so on. Those of a storage host have a
+        write cache; a head's have none, for the programs on heads flush nothing."""
+        number = len(self.hosts) + 1
+        addresses = tuple(f"10.0.{network}.{number}" for network in range(networks))
+        media = tuple(
+            FakeMedia(f"{name}-{i}", disk_bytes, cache=None if Role.HEAD in roles else WriteCache())
+            for i in range(disks)
+        )
+        rng = self.rng(f"host:{name}")
+        host = FakeHost(name, roles, addresses, media, self.network, rng, self.contents)
+        self.stores[name] = MemoryStore()
+        for other in self.hosts.values():
+            if Role.MANAGER in (*roles, *other.roles):
+                self._connect(name, other.name)
+        return host
+
+    def connect(self, name: str) -> None:
+        """Has the host, which becomes a manager, talk to all others from now on."""
+        for other in self.hosts:
+            self._connect(name, other)
+
+    def move_disk(self, media: FakeMedia, to: str) -> None:
+        """It comes from another host. In a head it has no write cache, as in add_host."""
+        host = self.hosts[to]
+        if Role.HEAD in host.roles and media.cache is not None:
+            media.cache.flush()
+            media.cache = None
+        host.insert(media)
+
+    def _connect(self, one: str, two: str) -> None:
+        pair = frozenset((one, two))
+        if one == two or pair in self._connected:
+            return
+        self._connected.add(pair)
+
+        def ends() -> tuple[SimPeers | None, SimPeers | None]:
+            return self._peers(one), self._peers(two)
+
+        rng = self.rng(f"session:{one}:{two}")
+        self.spawn(keep_session(self.network, rng, ends))
+
+    def _peers(self, host: str) -> SimPeers | None:
+        daemon = self.daemons.get(host)
+        return None if daemon is None else daemon.ports.peers
+
+    def _reaches(self, one: str, two: str) -> bool:
+        daemon = self._peers(two)
+        return daemon is not None and daemon.ready() and self.network.control_ok(one, two)
+
+    def _by_address(
+        self, one: str, two: str, addresses: tuple[str, ...]
+    ) -> tuple[SimPeers, str] | None:
+        """The daemon that answers at one of these addresses, and the first that does."""
+        daemon, host = self._peers(two), self.hosts[two]
+        if daemon is None or not (daemon.ready() and host.powered):
+            return None
+        for address in addresses:
+            if address in host.addresses:
+                network = host.addresses.index(address)
+                if self.network.data_ok(one, two, network):
+                    return daemon, address
+        return None
+
+    def door(self, host: str) -> Door:
+        """For tests that use a host's ports by hand."""
+        return Door(self, host, contextvars.Context())
+
+    def ports(self, name: str, door: Door | None = None) -> DaemonPorts:
+        """The ports of a host's running kernel; after a power cut ask for new ones."""
+        host = self.hosts[name]
+        door = self.door(name) if door is None else door
+        self._lives += 1
+        kernel = FakeKernel(host, door)
+        peers = SimPeers(host.node, door, lambda: host.powered, self.failures.append)
+        peers.listening = self.network.changed.fire
+        peers.reaches = lambda other: self._reaches(name, other)
+        peers.network_changed = self.network.changed
+        peers.by_address = lambda other, addresses: self._by_address(name, other, addresses)
+        return DaemonPorts(
+            node=host.node,
+            roles=host.roles,
+            addresses=host.addresses,
+            kernel=kernel,
+            exports=kernel.exports,
+            disks=kernel.disks,
+            smart=kernel.smart,
+            database=FakeDatabaseFile(
+                self.stores[name],
+                door,
+                lambda: name in self.full_stores,
+                partial(self._commit_time_s, self.rng(f"store:{name}:{self._lives}")),
+            ),
+            shared=FakeSharedRecords(
+                self.shared,
+                host.node,
+                door,
+                self.rng(f"shared:{name}:{self._lives}"),
+                self.stores[name],
+            ),
+            members=FakeManagerMembers(self.shared, name, door),
+            generation=FakeGenerationMemory(self.generations, name, self.failures.append),
+            peers=peers,
+            clock=SimClock(self.rng(f"tokens:{name}:{self._lives}"), lambda: host.skew_s),
+        )
+
+    def _commit_time_s(self, rng: random.Random) -> float:
+        """Draws half of the time that a commit takes."""
+        slow = rng.random() < self.slow_commits
+        return rng.uniform(0.5, 1.5) if slow else rng.uniform(0, 0.01)
+
+    # --- daemons -------------------------------------------------------------------------------
+
+    def start_daemon(self, name: str, factory: Factory) -> Daemon:
+        if not self.hosts[name].powered or name in self.daemons:
+            raise RuntimeError(f"{name} is off, or its daemon runs")
+        self.log(f"{name} daemon starts")
+        self._factories[name] = factory
+        daemon = self.daemons[name] = Daemon(self, self.hosts[name], factory)
+        daemon.door.spawn(self._live(name, daemon))
+        return daemon
+
+    async def _live(self, name: str, daemon: Daemon) -> None:
+        try:
+            await daemon.factory(daemon.ports).run()
+            reason = "returned"
+        except (asyncio.CancelledError, DaemonCrash):
+            raise
+        except BaseException as error:  # noqa: BLE001 - whatever ended it is a bug to be told
+            reason = repr(error)
+        if not daemon.door.closed:
+            self.failures.append(f"{name}: the daemon ended by itself: {reason}")
+            self.kill_daemon(name)
+
+    def kill_daemon(self, host: str, down_s: float = 0.0) -> None:
+        """kill -9: the kernel and the export servers go on. Nothing, if it does not run. `down_s`:
+        how much later than systemd would it starts again."""
+        daemon = self.daemons.pop(host, None)
+        if daemon is None:
+            return
+        self.log(f"{host} daemon killed")
+        daemon.kill()
+        self.network.changed.fire()
+        if self.restart_s is not None:
+            self.spawn(self._restart(host, self.restart_s + down_s))
+
+    async def _restart(self, host: str, after_s: float) -> None:
+        await asyncio.sleep(after_s)
+        self.start_again(host)
+
+    def start_again(self, host: str) -> None:
+        """Nothing, if it runs, or was never started, or its host is off."""
+        if self.hosts[host].powered and host not in self.daemons and host in self._factories:
+            self.start_daemon(host, self._factories[host])
+
+    # --- power and network ---------------------------------------------------------------
+
+    def power_cut(self, host: str) -> None:
+        if not self.hosts[host].powered:
+            return
+        self.log(f"{host} power cut")
+        self.thaw(host)
+        daemon = self.daemons.pop(host, None)
+        if daemon is not None:
+            daemon.kill()
+        self.hosts[host].power_cut()
+        self.generations.pop(host, None)
+        if self.reboot_s is not None:
+            self.spawn(self._reboot(host))
+
+    async def _reboot(self, host: str) -> None:
+        await asyncio.sleep(self.reboot_s or 0.0)
+        self.power_on(host, self._factories.get(host))
+
+    def power_on(self, host: str, factory: Factory | None = None) -> None:
+        if self.hosts[host].powered:
+            return
+        self.log(f"{host} power on")
+        self.hosts[host].power_on()
+        if factory is not None:
+            self.start_daemon(host, factory)
+
+    def freeze(self, host: str) -> None:
+        """The host hangs: nothing of it goes on, and nobody hears of it. It keeps its memory."""
+        if host not in self.network.frozen and self.hosts[host].powered:
+            self.log(f"{host} hangs")
+            self.network.frozen[host] = None
+            _loop().freeze(host)
+            self.network.changed.fire()
+
+    def thaw(self, host: str) -> None:
+        """It goes on where it was."""
+        if host in self.network.frozen:
+            self.log(f"{host} goes on")
+            del self.network.frozen[host]
+            _loop().thaw(host)
+            self.network.changed.fire()
+
+    def partition(self, *hosts: str) -> None:
+        """These hosts, together, are cut off from all others."""
+        self.log(f"partition {' '.join(hosts)}")
+        self.network.partition(hosts)
+
+    def heal(self) -> None:
+        self.log("heal")
+        self.network.heal()
+
+    def check(self) -> None:
+        """Raises if a daemon showed a bug of its own."""
+        if self.failures:
+            raise AssertionError("\n".join(self.failures))
+
+
+def _loop() -> SimLoop:
+    return cast(SimLoop, asyncio.get_running_loop())
+
+
+def _new_task(
+    loop: asyncio.AbstractEventLoop, coro: Coroutine[Any, Any, Any], **options: Any
+) -> asyncio.Task[Any]:
+    """A task made by a daemon's task is that daemon's."""
+    task = asyncio.Task(coro, loop=loop, **options)
+    context: contextvars.Context = options.get("context") or contextvars.copy_context()
+    owner = context.get(_OWNER)
+    if owner is not None:
+        owner.tasks[task] = None
+        task.add_done_callback(owner.ended)
+        if owner.door.closed:
+            task.cancel()
+    return task
