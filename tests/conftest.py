@@ -1,8 +1,11 @@
 """What all tests share: nothing is skipped in silence, and nothing is left behind."""
 
 import asyncio
+import contextlib
+import gc
 import inspect
 import os
+import signal
 import subprocess
 from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
@@ -18,15 +21,36 @@ SHARED_CLUSTER = "tests/cluster"
 IN_CI = os.environ.get("CI", "").lower() in {"1", "true", "yes"}
 PACKAGE_LIMIT_S = 900
 
-# A slow machine is no failure. In CI the same examples every time; elsewhere new ones.
+# The same examples in every run. `--hypothesis-profile thorough` draws more, and new ones.
 settings.register_profile(
     "house",
     deadline=None,
-    derandomize=IN_CI,
+    derandomize=True,
     suppress_health_check=[HealthCheck.too_slow],
     print_blob=True,
 )
+settings.register_profile(
+    "thorough", settings.get_profile("house"), derandomize=False, max_examples=500
+)
 settings.load_profile("house")
+
+
+def pytest_configure() -> None:
+    # A shell starts background jobs with SIGINT ignored, and the programs that tests interrupt
+    # would inherit that. A handler is not inherited.
+    if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Modules and test items live until the end, so the garbage collector need not scan them."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.fixture(scope="session")
@@ -86,17 +110,23 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> FileSch
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """In CI a test that could not run has failed."""
     report = yield
-    if IN_CI and report.skipped and not hasattr(report, "wasxfail"):
-        report.outcome = "failed"
-        report.longrepr = f"skipped, which is a failure in CI: {_reason(report)}"
+    _fail_if_skipped_in_ci(report)
     return report
 
 
-def _reason(report: pytest.TestReport) -> str:
-    said = report.longrepr
-    return said[2] if isinstance(said, tuple) else str(said)
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    report = yield
+    _fail_if_skipped_in_ci(report)
+    return report
+
+
+def _fail_if_skipped_in_ci(report: pytest.TestReport | pytest.CollectReport) -> None:
+    if IN_CI and report.skipped and not hasattr(report, "wasxfail"):
+        reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
+        report.outcome = "failed"
+        report.longrepr = f"skipped, which is a failure in CI: {reason}"
 
 
 # --- nothing is left behind -----------------------------------------------------------------
@@ -115,10 +145,20 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.fixturenames.insert(1, "no_task_left")
 
 
+def _possible_children() -> list[str]:
+    if not os.path.exists("/proc/thread-self/children"):  # needs CONFIG_PROC_CHILDREN
+        return [name for name in os.listdir("/proc") if name.isdigit()]
+    pids = []
+    for thread in os.listdir("/proc/self/task"):
+        with contextlib.suppress(OSError), open(f"/proc/self/task/{thread}/children") as listing:
+            pids += listing.read().split()
+    return pids
+
+
 def _children() -> set[int]:
     """Children of this process that still run."""
     found = set()
-    for pid in filter(str.isdigit, os.listdir("/proc")):
+    for pid in _possible_children():
         try:
             state, parent = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[:2]
         except (OSError, ValueError):
