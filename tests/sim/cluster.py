@@ -11,37 +11,32 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-import msgspec
-
 from tests.sim.refusals import is_documented
 from tests.sim.snapshots import Snapshots
-from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
 from vastskyd.manager.state.context import Policy
 from vastskyd.model import peer_requests, requests, views
 from vastskyd.model.device_names import parse_extent_uuid, volume_dm_name
 from vastskyd.model.disk_metadata_slots import Current, choose
 from vastskyd.model.errors import ExistsError, NotFoundError, UnreachableError, VastskyError
-from vastskyd.model.identity import Identity, ManagerHost
-from vastskyd.model.ids import ClusterId, DiskId, JobId, NodeId
+from vastskyd.model.ids import DiskId, JobId, NodeId
 from vastskyd.model.jobs import Job, JobState
-from vastskyd.model.manager_records import Generation
-from vastskyd.model.network import EXPORT_PORT_FIRST
 from vastskyd.model.record import Record
 from vastskyd.model.records import (
     AttachmentState,
-    Cluster,
     Encryption,
     Extent,
     FailureDomain,
     Layout,
-    Node,
     Role,
     Volume,
     VolumeState,
 )
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.units import GRAIN_BYTES, MD_DATA_OFFSET_BYTES, MIB
-from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
+from vastskyd.node.cluster_node import Tuning
+from vastskyd.simulator.cluster import CLUSTER as CLUSTER  # noqa: PLC0414
+from vastskyd.simulator.cluster import PORT, DaemonCluster, Shape
+from vastskyd.simulator.cluster import OpenIssuer as OpenIssuer  # noqa: PLC0414
 from vastskyd.simulator.faults import FaultPlan
 from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
@@ -49,14 +44,10 @@ from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.dm import DmBlock
 from vastskyd.simulator.kernel.nbd import NbdBlock
 from vastskyd.simulator.kernel.pool import ThinTable
-from vastskyd.simulator.loop import EPOCH_S
-from vastskyd.simulator.store import MemoryStore
-from vastskyd.simulator.world import DaemonPorts, World
+from vastskyd.simulator.world import World
 
 T = TypeVar("T")
 
-CLUSTER = ClusterId("c" * 16)
-PORT = 8884
 LEG_TIMEOUT_S = 3.0
 REBUILD_DELAY_S = 40.0
 SMART_INTERVAL_S = 30.0
@@ -70,8 +61,6 @@ POLICY = Policy(
     attach_timeout_s=60.0,
 )
 
-# name → roles and number of disks
-Shape = dict[str, tuple[tuple[Role, ...], int]]
 APART: Shape = {
     "h1": ((Role.MANAGER, Role.HEAD), 0),
     "h2": ((Role.HEAD,), 0),
@@ -131,32 +120,7 @@ def with_managers(seed: int, shape: Shape) -> Shape:
     }
 
 
-class OpenIssuer:
-    """manager.commands.join.Issuer without cryptography: the secret is the token."""
-
-    def issue(
-        self, csr_pem: str, node: NodeId, addresses: tuple[str, ...], *, is_manager: bool = False
-    ) -> str:
-        return f"certificate of {node}"
-
-    def key_of(self, csr_pem: str) -> str:
-        return csr_pem
-
-    def ca_pem(self) -> str:
-        return "certificate of the CA"
-
-    def token(
-        self,
-        cluster: ClusterId,
-        manager: Node,
-        secret: str,
-        expires_s: float,
-        roles: tuple[Role, ...],
-    ) -> str:
-        return secret
-
-
-class SimCluster:
+class SimCluster(DaemonCluster):
     """`shape` says which hosts there are, `racks` where. Their daemons start at once. Volumes with
     more than one copy get the `layout`. `changes`: how often the administrator of a random run asks
     for another layout or number of copies."""
@@ -178,59 +142,17 @@ class SimCluster:
         copies_apart: FailureDomain = FailureDomain.HOST,
         encryption: Encryption = Encryption.TLS,
     ) -> None:
-        self.world = World(seed, plan, restart_s=restart_s, reboot_s=reboot_s)
-        self.policy = policy
-        self.tuning = TUNING
-        self.racks = racks or {}
-        self.members: dict[str, ClusterNode] = {}
         self.checker = Checker(self)
-        self.identities: dict[str, Identity] = {}
-        self._seen: tuple[object, ClusterState] | None = None
-        shape = APART if shape is None else shape
-        for name, (roles, disks) in shape.items():
-            self.world.add_host(name, *roles, disks=disks, disk_bytes=disk_bytes)
-        self.managers = [name for name, (roles, _) in shape.items() if Role.MANAGER in roles]
-        self.manager = self.managers[0]
-        self.heads = tuple(n for n, (roles, _) in shape.items() if Role.HEAD in roles)
-        self._write_records(copies_apart, encryption)
-        for name in shape:
-            self.start(name)
-
-    def _write_records(self, copies_apart: FailureDomain, encryption: Encryption) -> None:
-        store = self.records
-        transaction = Transaction(load(store.load()))
-        manager = NodeId(self.manager)
-        cluster = Cluster(id=CLUSTER, name="sim", manager=manager, created_s=EPOCH_S)
-        if len(self.managers) > 1:
-            cluster = msgspec.structs.replace(cluster, managers=tuple(map(NodeId, self.managers)))
-            self.world.shared.votes = dict.fromkeys(self.managers, True)
-            self.world.shared.running = dict.fromkeys(self.managers)
-        transaction.put(
-            msgspec.structs.replace(cluster, copies_apart=copies_apart, encryption=encryption)
+        super().__init__(
+            World(seed, plan, restart_s=restart_s, reboot_s=reboot_s),
+            APART if shape is None else shape,
+            policy=policy,
+            tuning=TUNING,
+            disk_bytes=disk_bytes,
+            racks=racks,
+            copies_apart=copies_apart,
+            encryption=encryption,
         )
-        for number, host in enumerate(self.world.hosts.values()):
-            transaction.put(
-                Node(
-                    id=host.node,
-                    roles=host.roles,
-                    addresses=host.addresses,
-                    port=PORT,
-                    export_port=EXPORT_PORT_FIRST + number,
-                    rack=self.racks.get(host.name, ""),
-                )
-            )
-        transaction.put(Generation(number=0))
-        store.commit(transaction.puts(), transaction.deletes())
-
-    @property
-    def records(self) -> MemoryStore:
-        """The manager's; those of several managers are on all of their hosts."""
-        alone = self.world.stores[self.manager]
-        several = len(self.managers) > 1 or (self.world.shared.votes and not alone.records)
-        return self.world.shared.records if several else alone
-
-    def start(self, name: str) -> None:
-        self.world.start_daemon(name, self.member)
 
     async def join(self, name: str, *roles: Role, disks: int = 0, disk_bytes: int) -> None:
         """One host more, let in by a token, and its disks enrolled."""
@@ -258,66 +180,6 @@ class SimCluster:
             await self._enrol(
                 requests.EnrolDisk(node=host.node, path=f"/dev/disk/by-id/{media.serial}")
             )
-
-    def member(self, ports: DaemonPorts) -> ClusterNode:
-        """A host's daemon, as node.daemon makes it."""
-        identity = self.identities.get(ports.node) or self._identity(ports)
-        manages = Role.MANAGER in identity.roles
-        doors = Ports(
-            kernel=ports.kernel,
-            exports=ports.exports,
-            disks=ports.disks,
-            smart=ports.smart,
-            peers=ports.peers,
-            clock=ports.clock,
-            database=ports.database if manages else None,
-            issuer=OpenIssuer() if manages else None,
-            shared=ports.shared if manages else None,
-            members=ports.members,
-            generation=ports.generation,
-        )
-        member = self.members[ports.node] = ClusterNode(identity, doors, self.policy, self.tuning)
-        member.identity_changed = self._change_identity
-        return member
-
-    def _change_identity(self, identity: Identity) -> None:
-        """The host writes it down, and runs its services anew."""
-        self.identities[identity.node] = identity
-        self.world.log(f"{identity.node} has the roles {identity.roles}")
-        if Role.MANAGER in identity.roles:
-            self.world.connect(identity.node)
-        self.world.spawn(self._run_anew(identity.node))
-
-    async def _run_anew(self, name: str) -> None:
-        self.world.kill_daemon(name)
-
-    def _identity(self, ports: DaemonPorts) -> Identity:
-        manager = self.world.hosts[self.manager]
-        return Identity(
-            cluster=CLUSTER,
-            cluster_name="sim",
-            node=ports.node,
-            roles=ports.roles,
-            addresses=ports.addresses,
-            port=PORT,
-            rack="",
-            manager=manager.node,
-            manager_addresses=manager.addresses,
-            manager_port=PORT,
-            managers=self._manager_hosts(),
-        )
-
-    def _manager_hosts(self) -> tuple[ManagerHost, ...]:
-        if len(self.managers) == 1:
-            return ()
-        hosts = (self.world.hosts[name] for name in self.managers)
-        return tuple(
-            ManagerHost(node=host.node, addresses=host.addresses, port=PORT) for host in hosts
-        )
-
-    def power_on(self, *names: str) -> None:
-        for name in names:
-            self.world.power_on(name, self.member)
 
     # --- the administrator ----------------------------------------------------------------------
 
@@ -476,14 +338,6 @@ class SimCluster:
         )
 
     # --- what is so, seen from above ------------------------------------------------------------
-
-    def state(self) -> ClusterState:
-        """What the manager has committed."""
-        store = self.records
-        version = (id(store), store.commits)
-        if self._seen is None or self._seen[0] != version:
-            self._seen = (version, load(store.records))
-        return self._seen[1]
 
     def owner(self, name: str) -> str:
         """The head that the volume is, or is being, attached on; or empty."""

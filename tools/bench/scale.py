@@ -13,7 +13,6 @@ from typing import Any
 
 import msgspec
 
-from tests.sim.cluster import OpenIssuer
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
@@ -57,6 +56,7 @@ from vastskyd.model.units import GIB, MIB
 from vastskyd.peers.framing import FrameDecoder, Request, decode_message
 from vastskyd.peers.limits import WireLimits
 from vastskyd.peers.messages import decode_session_request, encode_request
+from vastskyd.simulator.cluster import OpenIssuer
 from vastskyd.store.sqlite import SqliteStore
 
 DISKS = 10

@@ -1,0 +1,194 @@
+"""Runs a cluster of real daemons on the hosts of a simulated world."""
+
+import msgspec
+
+from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
+from vastskyd.manager.state.context import Policy
+from vastskyd.model.identity import Identity, ManagerHost
+from vastskyd.model.ids import ClusterId, NodeId
+from vastskyd.model.manager_records import Generation
+from vastskyd.model.network import EXPORT_PORT_FIRST
+from vastskyd.model.records import (
+    Cluster,
+    Encryption,
+    FailureDomain,
+    Node,
+    Role,
+)
+from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
+from vastskyd.simulator.loop import EPOCH_S
+from vastskyd.simulator.store import MemoryStore
+from vastskyd.simulator.world import DaemonPorts, World
+
+CLUSTER = ClusterId("c" * 16)
+PORT = 8884
+
+# Host name → roles and number of disks.
+Shape = dict[str, tuple[tuple[Role, ...], int]]
+
+
+class OpenIssuer:
+    """manager.commands.join.Issuer without cryptography: the secret is the token."""
+
+    def issue(
+        self, csr_pem: str, node: NodeId, addresses: tuple[str, ...], *, is_manager: bool = False
+    ) -> str:
+        return f"certificate of {node}"
+
+    def key_of(self, csr_pem: str) -> str:
+        return csr_pem
+
+    def ca_pem(self) -> str:
+        return "certificate of the CA"
+
+    def token(
+        self,
+        cluster: ClusterId,
+        manager: Node,
+        secret: str,
+        expires_s: float,
+        roles: tuple[Role, ...],
+    ) -> str:
+        return secret
+
+
+class DaemonCluster:
+    """Adds the hosts of `shape` to the world as members of one cluster, and starts their daemons.
+    No disk is enrolled. Create it inside a running SimLoop."""
+
+    def __init__(
+        self,
+        world: World,
+        shape: Shape,
+        *,
+        policy: Policy,
+        tuning: Tuning,
+        disk_bytes: int,
+        name: str = "sim",
+        racks: dict[str, str] | None = None,
+        copies_apart: FailureDomain = FailureDomain.HOST,
+        encryption: Encryption = Encryption.TLS,
+    ) -> None:
+        self.world = world
+        self.name = name
+        self.policy = policy
+        self.tuning = tuning
+        self.disk_bytes = disk_bytes
+        self.racks = racks or {}
+        self.members: dict[str, ClusterNode] = {}
+        self.identities: dict[str, Identity] = {}
+        self._seen: tuple[object, ClusterState] | None = None
+        for host, (roles, disks) in shape.items():
+            world.add_host(host, *roles, disks=disks, disk_bytes=disk_bytes)
+        self.managers = [host for host, (roles, _) in shape.items() if Role.MANAGER in roles]
+        self.manager = self.managers[0]
+        self.heads = tuple(host for host, (roles, _) in shape.items() if Role.HEAD in roles)
+        self._write_records(copies_apart, encryption)
+        for host in shape:
+            self.start(host)
+
+    def _write_records(self, copies_apart: FailureDomain, encryption: Encryption) -> None:
+        store = self.records
+        transaction = Transaction(load(store.load()))
+        manager = NodeId(self.manager)
+        cluster = Cluster(id=CLUSTER, name=self.name, manager=manager, created_s=EPOCH_S)
+        if len(self.managers) > 1:
+            cluster = msgspec.structs.replace(cluster, managers=tuple(map(NodeId, self.managers)))
+            self.world.shared.votes = dict.fromkeys(self.managers, True)
+            self.world.shared.running = dict.fromkeys(self.managers)
+        transaction.put(
+            msgspec.structs.replace(cluster, copies_apart=copies_apart, encryption=encryption)
+        )
+        for number, host in enumerate(self.world.hosts.values()):
+            transaction.put(
+                Node(
+                    id=host.node,
+                    roles=host.roles,
+                    addresses=host.addresses,
+                    port=PORT,
+                    export_port=EXPORT_PORT_FIRST + number,
+                    rack=self.racks.get(host.name, ""),
+                )
+            )
+        transaction.put(Generation(number=0))
+        store.commit(transaction.puts(), transaction.deletes())
+
+    @property
+    def records(self) -> MemoryStore:
+        """The manager's store, or the replicated store of several managers."""
+        alone = self.world.stores[self.manager]
+        several = len(self.managers) > 1 or (self.world.shared.votes and not alone.records)
+        return self.world.shared.records if several else alone
+
+    def start(self, name: str) -> None:
+        self.world.start_daemon(name, self.member)
+
+    def state(self) -> ClusterState:
+        """Returns the records that the manager has committed."""
+        store = self.records
+        version = (id(store), store.commits)
+        if self._seen is None or self._seen[0] != version:
+            self._seen = (version, load(store.records))
+        return self._seen[1]
+
+    def member(self, ports: DaemonPorts) -> ClusterNode:
+        """Builds a host's daemon, as node.daemon does."""
+        identity = self.identities.get(ports.node) or self._identity(ports)
+        manages = Role.MANAGER in identity.roles
+        node_ports = Ports(
+            kernel=ports.kernel,
+            exports=ports.exports,
+            disks=ports.disks,
+            smart=ports.smart,
+            peers=ports.peers,
+            clock=ports.clock,
+            database=ports.database if manages else None,
+            issuer=OpenIssuer() if manages else None,
+            shared=ports.shared if manages else None,
+            members=ports.members,
+            generation=ports.generation,
+        )
+        member = self.members[ports.node] = ClusterNode(
+            identity, node_ports, self.policy, self.tuning
+        )
+        member.identity_changed = self._change_identity
+        return member
+
+    def _change_identity(self, identity: Identity) -> None:
+        """Stores the host's new identity and restarts its daemon."""
+        self.identities[identity.node] = identity
+        self.world.log(f"{identity.node} has the roles {identity.roles}")
+        if Role.MANAGER in identity.roles:
+            self.world.connect(identity.node)
+        self.world.spawn(self._restart(identity.node))
+
+    async def _restart(self, name: str) -> None:
+        self.world.kill_daemon(name)
+
+    def _identity(self, ports: DaemonPorts) -> Identity:
+        manager = self.world.hosts[self.manager]
+        return Identity(
+            cluster=CLUSTER,
+            cluster_name=self.name,
+            node=ports.node,
+            roles=ports.roles,
+            addresses=ports.addresses,
+            port=PORT,
+            rack="",
+            manager=manager.node,
+            manager_addresses=manager.addresses,
+            manager_port=PORT,
+            managers=self._manager_hosts(),
+        )
+
+    def _manager_hosts(self) -> tuple[ManagerHost, ...]:
+        if len(self.managers) == 1:
+            return ()
+        hosts = (self.world.hosts[name] for name in self.managers)
+        return tuple(
+            ManagerHost(node=host.node, addresses=host.addresses, port=PORT) for host in hosts
+        )
+
+    def power_on(self, *names: str) -> None:
+        for name in names:
+            self.world.power_on(name, self.member)
