@@ -1,5 +1,5 @@
 Name:           vastskyd
-Version:        0.3.0
+Version:        0.4.0
 Release:        1%{?dist}
 Summary:        Cluster block storage: mirrored volumes that heal themselves
 License:        GPL-2.0-or-later
@@ -175,7 +175,13 @@ fi
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
+* Fri Dec 25 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
+- Add a simulated cluster, and a check of each host's prerequisites
+- Hosts of 0.2.0, 0.3.0 and this release work side by side
+
 * Fri Dec 18 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.3.0-1
+- Add snapshots, clones, thin volumes, the mirror layout and volume rename
+- Add several managers, XML-RPC, metrics and a page for Cockpit
 - Hosts of 0.2.0 and of this release work side by side
 
 * Sun Nov 22 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.2.0-1

@@ -1,4 +1,4 @@
-"""Hosts of release 0.2.0 read what today's send: tests/samples has the members of its records."""
+"""Hosts of earlier releases decode current records: tests/samples lists their members."""
 
 import json
 from collections.abc import Mapping
@@ -8,20 +8,20 @@ from typing import Any, ClassVar
 import msgspec
 import pytest
 
-import vastskyd.model.host_inventory
-import vastskyd.model.manager_records
-import vastskyd.peers.messages  # noqa: F401 - all that is sent is a record of these
+from tools.releases.history import RELEASES
+from tools.releases.samples.protocol import kinds
+from vastskyd.model.desired_state import NodeDesiredState
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import JobId
 from vastskyd.model.jobs import Job, JobKind, JobState
 from vastskyd.model.levels import LEVEL, OLDEST, adapt, adapt_request
+from vastskyd.model.peer_requests import ApplyDesiredState
 from vastskyd.model.record import Record
 from vastskyd.model.records import Layout
-from vastskyd.model.requests import ExplainPlacement
+from vastskyd.model.requests import CreateVolume, ExplainPlacement
 
-RELEASED = json.loads(
-    (Path(__file__).parents[1] / "samples" / "records-0.2.0.json").read_text(encoding="utf-8")
-)
+SAMPLES = Path(__file__).parents[1] / "samples"
+RELEASED = {each: json.loads((SAMPLES / each / "records.json").read_text()) for each in RELEASES}
 
 
 class Inner(Record):
@@ -68,26 +68,25 @@ FORMER_NAMES = {
 }
 
 
-def kinds(of: type[Record] = Record) -> set[type[Record]]:
-    rooms = ("vastskyd.model.", "vastskyd.peers.")
-    found = {kind for kind in of.__subclasses__() if kind.__module__.startswith(rooms)}
-    return found.union(*(kinds(kind) for kind in found))
+def name_in(version: str, kind: type[Record]) -> str:
+    return FORMER_NAMES.get(kind.__name__, kind.__name__) if version == "0.2.0" else kind.__name__
 
 
-def test_all_records_of_the_release_are_known() -> None:
-    known = {FORMER_NAMES.get(kind.__name__, kind.__name__) for kind in kinds()}
-    assert set(RELEASED) - known == set()
+@pytest.mark.parametrize("version", RELEASES)
+def test_all_records_of_the_release_are_known(version: str) -> None:
+    assert set(RELEASED[version]) - {name_in(version, kind) for kind in kinds()} == set()
 
 
-@pytest.mark.parametrize("kind", sorted(kinds(), key=str))
+@pytest.mark.parametrize("kind", kinds())
 def test_members_since_the_release_are_named_as_added(kind: type[Record]) -> None:
     fields = msgspec.structs.fields(kind)
-    name = FORMER_NAMES.get(kind.__name__, kind.__name__)
-    if name in RELEASED:
-        kept = [f.encode_name for f in fields if f.name not in kind.ADDED]
-        # Only records that are sent as arrays depend on the order of their members.
-        same = list if kind.__struct_config__.array_like else sorted
-        assert same(kept) == same(RELEASED[name])
+    for version, release in RELEASES.items():
+        if (released := RELEASED[version].get(name_in(version, kind))) is None:
+            continue
+        kept = [f.encode_name for f in fields if kind.ADDED.get(f.name, OLDEST) <= release.level]
+        assert sorted(kept) == sorted(released), version
+        if kind.__struct_config__.array_like:
+            assert [f.encode_name for f in fields[: len(released)]] == released, version
     for field in fields:
         if field.name in kind.ADDED:
             assert OLDEST < kind.ADDED[field.name] <= LEVEL
@@ -131,3 +130,29 @@ def test_a_request_that_would_mean_something_else_is_refused() -> None:
     assert adapt_request(Asked(inner=()), OLDEST) == {"inner": []}
     with pytest.raises(ConflictError, match="does not know 'force'"):
         adapt_request(Asked(inner=(), force=True), OLDEST)
+
+
+def test_level_1_peers_keep_the_features_of_their_release() -> None:
+    request = CreateVolume(name="v", size_bytes=8, layout=Layout.MIRROR, thin=True)
+    sent = msgspec.msgpack.encode(adapt_request(request, 1))
+    assert msgspec.msgpack.decode(sent, type=CreateVolume) == request
+    for kind in ("CHANGE", "GROW", "SNAPSHOT", "CLONE", "MAINTAIN", "MANAGE"):
+        assert adapt(JobKind[kind], 1) is JobKind[kind]
+
+
+def test_desired_state_stays_sparse_for_level_1_peers() -> None:
+    """With all defaults written out, a large one would exceed the frame limit during an upgrade."""
+    request = ApplyDesiredState(desired=NodeDesiredState(revision=7))
+    assert msgspec.to_builtins(adapt_request(request, 1)) == {"document": {"revision": 7}}
+
+
+def test_later_options_are_not_sent_to_level_1_peers() -> None:
+    class Request(Record):
+        ADDED: ClassVar[Mapping[str, int]] = {"thin": 1, "force": 2}
+
+        thin: bool = False
+        force: bool = False
+
+    assert adapt_request(Request(thin=True), 1) == {"thin": True}
+    with pytest.raises(ConflictError, match="does not know 'force'"):
+        adapt_request(Request(force=True), 1)

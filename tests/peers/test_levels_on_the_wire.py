@@ -77,3 +77,15 @@ async def test_a_host_of_the_older_release_gets_no_frame_that_it_refuses(lab: La
     with pytest.raises(InvalidError, match="bytes"):
         await storage.hub.call(M1, request, BOUND_S)
     assert manager.seen == [(S1, request)]
+
+
+async def test_level_1_peers_accept_calls_and_large_frames(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(hello, "LEVEL", 1)
+    manager, storage = await lab.pair()
+    assert storage.hub._sessions[M1].peer.level == 1
+    assert await manager.hub.reach(S1, (HOST,), storage.hub.port, ASKED, BOUND_S) == (Done(), HOST)
+    request = ListVolumes(volume="x" * 5_000_000, brief=True)
+    assert await storage.hub.call(M1, request, BOUND_S) == VolumeList(volumes=())
+    assert manager.seen == [(S1, request)]

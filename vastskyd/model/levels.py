@@ -18,7 +18,9 @@ from vastskyd.model.records import DEFAULT_LAYOUT, Layout
 
 OLDEST: Final = 0
 """The level of release 0.2.0, whose hello does not tell any."""
-LEVEL: Final = 1
+LEVEL: Final = 2
+"""The level of this release. A feature gate compares with the level that introduced the feature,
+never with this one."""
 
 ADDED_LAYOUTS: Final = {Layout.MIRROR: 1}
 """The layouts that older releases do not know, with the level that brought each. Such a release
@@ -36,6 +38,11 @@ ADDED_JOB_KINDS: Final = {
 """The kinds of jobs that older releases do not know, with the level that brought each, and what
 such a release is told instead."""
 
+# From this level on, peers know all layouts and job kinds, and ignore unknown members. Converting
+# records for them would cost time, and enlarge sparse records by their defaults.
+_UNCONVERTED_FROM: Final = max(
+    *ADDED_LAYOUTS.values(), *(since for since, _ in ADDED_JOB_KINDS.values())
+)
 _PLAIN: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
@@ -48,6 +55,8 @@ def adapt_request(request: Record, level: int | None) -> Any:
     for value in msgspec.structs.astuple(request):
         if level is not None and isinstance(value, Layout) and not _knows_layout(value, level):
             raise _unknown(value)
+    if level is not None and any(since > level for since in request.ADDED.values()):
+        return _adapt_record(request, level)  # all releases reject unknown options of users
     return adapt(request, level)
 
 
@@ -63,14 +72,12 @@ def _knows_layout(layout: Layout, level: int) -> bool:
 
 
 def adapt(value: Any, level: int | None) -> Any:
-    """Returns the value without members that a peer of that level does not know. Without a level,
+    """Returns the value in a form that a peer of that level can decode. Without a level,
     before the hello, new members are left out where they have their defaults."""
-    if type(value) in _PLAIN or (level is not None and level >= LEVEL):
+    if type(value) in _PLAIN or (level is not None and level >= _UNCONVERTED_FROM):
         return value
     if isinstance(value, Record):
-        known = _known_members(type(value), level) if level is not None else _used_members(value)
-        members = {key: adapt(getattr(value, name), level) for name, key in known}
-        return list(members.values()) if value.__struct_config__.array_like else members
+        return _adapt_record(value, level)
     if isinstance(value, Layout) and level is not None and not _knows_layout(value, level):
         return DEFAULT_LAYOUT
     if isinstance(value, JobKind) and level is not None and value in ADDED_JOB_KINDS:
@@ -81,6 +88,12 @@ def adapt(value: Any, level: int | None) -> Any:
     if isinstance(value, dict):
         return {key: adapt(item, level) for key, item in value.items()}
     return value
+
+
+def _adapt_record(record: Record, level: int | None) -> Any:
+    known = _known_members(type(record), level) if level is not None else _used_members(record)
+    members = {key: adapt(getattr(record, name), level) for name, key in known}
+    return list(members.values()) if record.__struct_config__.array_like else members
 
 
 @cache

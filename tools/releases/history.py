@@ -1,0 +1,91 @@
+"""Extracts earlier releases from git history, runs their code, and builds their packages."""
+
+import os
+import site
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parents[2]
+CACHE = ROOT / "build/releases"
+_TIMEOUT_S = 1800
+
+
+class Release(NamedTuple):
+    commit: str
+    level: int
+
+
+RELEASES = {
+    "0.2.0": Release("36b420aa5fd4c3d72cfc974974d5097a934dc190", level=0),
+    "0.3.0": Release("67540157a90dde7076ac10fdf704ec5c2459c0e8", level=1),
+}
+
+
+class ReleaseError(Exception):
+    """A release could not be extracted, run or built."""
+
+
+class NoHistoryError(ReleaseError):
+    """This checkout does not contain the commit of a release."""
+
+
+def source_tree(version: str) -> Path:
+    """Returns the source tree of a release, which is extracted on first use."""
+    tree = CACHE / f"{version}-{RELEASES[version].commit[:7]}"
+    if tree.exists():
+        return tree
+    archive = _archive(version)
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
+        _run(["tar", "-x"], Path(scratch), archive)
+        try:
+            Path(scratch, "tree").rename(tree)
+        except OSError:
+            if not tree.exists():  # otherwise a concurrent caller has extracted it
+                raise
+    return tree
+
+
+def _archive(version: str) -> bytes:
+    commit = RELEASES[version].commit
+    try:
+        return _run(["git", "archive", "--prefix=tree/", commit], ROOT)
+    except (ReleaseError, FileNotFoundError) as error:
+        raise NoHistoryError(
+            f"release {version} needs commit {commit[:7]} from git history: run `git fetch"
+            f" --unshallow` in a shallow clone, or use a clone instead of a tarball ({error})"
+        ) from error
+
+
+def packages(version: str) -> tuple[Path, ...]:
+    """Returns the Debian packages of a release. Its own ./run builds and caches them."""
+    tree = source_tree(version)
+    return tuple(tree / line for line in _run(["./run", "package"], tree).decode().splitlines())
+
+
+def run_python(version: str, *arguments: str, stdin: bytes = b"") -> bytes:
+    """Runs Python with the modules of a release and the `samples` package. Returns its output."""
+    tree = source_tree(version)
+    path = (tree, Path(__file__).parent, *site.getsitepackages(), site.getusersitepackages())
+    # Without -S, an editable install would supply current modules that the release lacks.
+    command = [sys.executable, "-S", "-P", *arguments]
+    return _run(command, tree, stdin, PYTHONPATH=os.pathsep.join(map(str, path)))
+
+
+def _run(command: list[str], directory: Path, stdin: bytes = b"", **environment: str) -> bytes:
+    done = subprocess.run(
+        command,
+        cwd=directory,
+        env=os.environ | environment,
+        input=stdin,
+        capture_output=True,
+        timeout=_TIMEOUT_S,
+        check=False,
+    )
+    if done.returncode:
+        message = done.stderr.decode(errors="replace").strip()
+        raise ReleaseError(f"{command[0]} failed in {directory}: {message}")
+    return done.stdout
