@@ -1,54 +1,74 @@
-"""What release 0.2.0 stored opens whole, and what it offered is offered still: tests/samples."""
+"""Current code reads what earlier releases stored and keeps their interfaces: tests/samples."""
 
+import io
 import json
 import re
-import shutil
-import subprocess
-import sys
-import tarfile
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import msgspec
 import pytest
 
-from tests.cli.test_commands import _command, _commands
-from tests.cli.test_json_doc import members
-from tests.peers.test_levels import FORMER_NAMES, kinds
-from vastskyd.cli.main import main
-from vastskyd.config.settings import ALLOWED_VALUES, Config
+from tests.fakes.etcd import one_member
+from tests.peers.test_levels import name_in
+from tests.samples import SAMPLES, require_history, sample
+from tools.releases.history import RELEASES, run_python
+from tools.releases.samples import cluster, devices, interfaces, streams
+from tools.releases.samples.protocol import kinds
+from tools.releases.samples.state import cluster_backup, dump_etcd, write_directory
+from tools.releases.samples.text import unpack, unpack_directory
+from vastskyd.cli.volume_stream import StreamReader
+from vastskyd.config.settings import Config
+from vastskyd.kernel import direct_io
 from vastskyd.kernel.clock import SystemClock
+from vastskyd.kernel.devicemapper import mirrors
 from vastskyd.manager.commands.dispatch import _digest
 from vastskyd.manager.state.cluster_state import ClusterState, load
-from vastskyd.model import views
 from vastskyd.model.desired_state import DiskSpec, NodeDesiredState, StorageDesiredState
 from vastskyd.model.disk_metadata_codec import decode, encode
 from vastskyd.model.disk_metadata_slots import Current, choose
 from vastskyd.model.ids import DiskId, NodeId
-from vastskyd.model.levels import OLDEST, adapt
-from vastskyd.model.peer_requests import ApplyDesiredState
+from vastskyd.model.levels import adapt, adapt_request
+from vastskyd.model.peer_requests import ANSWERS, BY_METHOD, ApplyDesiredState
 from vastskyd.model.records import Role
 from vastskyd.model.requests import AttachVolume, CreateVolume
-from vastskyd.node import bootstrap
+from vastskyd.node import backup, bootstrap
 from vastskyd.peers.ca import NodeKey, check_issued, parse_certificate
 from vastskyd.peers.join_token import parse_token
 from vastskyd.store import identity_file
+from vastskyd.store.database_file import RESTORED
+from vastskyd.store.etcd.gateway import encoded
+from vastskyd.store.etcd.records import EtcdRecords
 from vastskyd.store.sqlite import SqliteStore
 
-SAMPLES = Path(__file__).parent / "samples"
-OFFERED = json.loads((SAMPLES / "offered-0.2.0.json").read_text())
-DBUS = ET.parse(SAMPLES / "dbus-0.2.0.xml").getroot()
 SHIPPED = ET.parse(Path(__file__).parents[1] / "packaging/org.vastsky.Vastsky1.xml").getroot()
 DISKS = 4
+SLOT_HEADER_BYTES = 56
+# The names of modules and records in release 0.2.0.
+FORMER_IMPORTS = {
+    "model.disk_metadata_codec": "ondisk.codec",
+    "model.requests": "core.api",
+    "model.peer_requests": "core.api",
+    "model.host_inventory": "core.witness",
+    "model.record": "core.model",
+    "manager.commands.dispatch": "roles.acts",
+    "peers.messages": "wire.messages",
+    "ApplyDesiredState": "ApplyDocument",
+}
+
+all_releases = pytest.mark.parametrize("version", RELEASES)
+since_0_3 = pytest.mark.parametrize("version", [each for each in RELEASES if each != "0.2.0"])
 
 
-@pytest.fixture(scope="module")
-def state(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    directory = tmp_path_factory.mktemp("released")
-    with tarfile.open(SAMPLES / "state-0.2.0.tar.gz") as archive:
-        archive.extractall(directory, filter="data")
+@pytest.fixture
+def state(version: str, tmp_path: Path) -> Path:
+    directory = tmp_path / "state"
+    directory.mkdir()
+    unpack_directory(sample(version, "state"), directory)
     return directory
 
 
@@ -67,21 +87,28 @@ def lost(old: Any, new: Any, where: str = "") -> Iterator[str]:
 def whole(value: Any) -> Any:
     """As msgspec.to_builtins, with the members that have their defaults."""
     if isinstance(value, msgspec.Struct):
-        members = {name: whole(getattr(value, name)) for name in value.__struct_fields__}
+        names = zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True)
+        members = {key: whole(getattr(value, name)) for name, key in names}
         return list(members.values()) if value.__struct_config__.array_like else members
     if isinstance(value, tuple):
         return [whole(each) for each in value]
     return msgspec.to_builtins(value)
 
 
-def test_the_managers_database(state: Path, tmp_path: Path) -> None:
-    path = shutil.copy(state / "manager.db", tmp_path)
-    store = SqliteStore(Path(path))
-    raw = store.load()
-    store.close()
+def database(path: Path) -> dict[str, dict[str, bytes]]:
+    with closing(SqliteStore(path)) as store:
+        return store.load()
+
+
+# --- stored formats ---------------------------------------------------------------------------
+
+
+@all_releases
+def test_the_managers_database(version: str, state: Path) -> None:
+    raw = database(state / "manager.db")
     records = load(raw)
     tables = {name: getattr(records, name) for name in ClusterState.__dataclass_fields__}
-    later = {"authority"}  # kinds that the release did not have
+    later = {"authority"} if version == "0.2.0" else set()  # kinds that the release did not have
     assert set(raw) == set(tables) - later, "the sample has a record of every kind"
     for kind, entries in raw.items():
         by_key = {str(key): record for key, record in tables[kind].items()}
@@ -91,6 +118,26 @@ def test_the_managers_database(state: Path, tmp_path: Path) -> None:
             assert list(lost(msgspec.msgpack.decode(content), now)) == [], f"{kind} {key}"
 
 
+@since_0_3
+def test_features_survive_in_records_and_disk_metadata(state: Path) -> None:
+    records = load(database(state / "manager.db"))
+    pool = records.volume("data").pool
+    assert {"monday", "tuesday"} <= {each.name for each in pool.snapshots}
+    assert [each.clone for each in pool.clones] == [records.volume("clone").id]
+    assert records.volume("data").schedule.keep == 7
+    assert records.volume("thin").segments[0].map_bytes
+    assert records.volume("mirrored").layout == "mirror"
+    assert records.volume("served").serving.initiators == ("iqn.2026-01.org.example:client",)
+    assert records.node("n4").maintenance is not None
+    assert records.the_cluster().managers == ("n1", "n2", "n3")
+    slots = [path.read_bytes() for path in (state / "disks").iterdir()]
+    extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
+    assert {extent.layout for extent in extents} == {"raid1", "mirror", "linear"}
+    assert {extent.volume_name for extent in extents if extent.pool} == {"data", "thin"}
+    assert any(extent.pool.clones and extent.pool.snapshots for extent in extents if extent.pool)
+
+
+@all_releases
 def test_disks(state: Path) -> None:
     extents = 0
     serials = sorted({path.stem for path in (state / "disks").iterdir()})
@@ -101,9 +148,14 @@ def test_disks(state: Path) -> None:
         assert isinstance(found, Current), (serial, found)
         assert found.other_damaged == ""
         extents += len(found.description.extents)
+        for slot in slots:
+            length = int.from_bytes(slot[12:16], "little")
+            stored = msgspec.msgpack.decode(slot[SLOT_HEADER_BYTES:][:length])
+            assert list(lost(stored, whole(decode(slot)[0]))) == []
     assert extents
 
 
+@all_releases
 def test_node_json(state: Path) -> None:
     read = identity_file.load(state)
     assert read is not None
@@ -111,6 +163,7 @@ def test_node_json(state: Path) -> None:
     assert list(lost(old, whole(read))) == []
 
 
+@all_releases
 def test_certificates(state: Path) -> None:
     """The CA signs for one more host, and the host's own key and certificate are good."""
     issuer = bootstrap.issuer(Config(state_dir=str(state)), SystemClock())
@@ -122,25 +175,106 @@ def test_certificates(state: Path) -> None:
     assert own.public_key() == NodeKey.load(state / "tls").key.public_key()
 
 
+@all_releases
 def test_a_join_token(state: Path) -> None:
     token = parse_token((state / "join-token").read_text())
     assert (token.manager, token.port, token.roles) == ("n1", 8884, (Role.STORAGE,))
 
 
-@pytest.mark.parametrize("name", OFFERED["commands"])
-def test_a_command_and_its_options(name: str) -> None:
-    path = tuple(name.split()[1:])
-    assert path in set(_commands(main))
-    words = {word for p in _command(path).params for word in (*p.opts, *p.secondary_opts)}
-    assert {word for word in OFFERED["commands"][name] if word.startswith("-")} <= words
+@since_0_3
+def test_peer_messages(version: str) -> None:
+    for method, pair in sample(version, "messages").items():
+        request = BY_METHOD[method]
+        for kind, content in zip((request, ANSWERS[request]), map(unpack, pair), strict=True):
+            now = whole(msgspec.msgpack.decode(content, type=kind))
+            assert list(lost(msgspec.msgpack.decode(content), now)) == [], method
 
 
-@pytest.mark.parametrize("name", OFFERED["json"])
-def test_json(name: str) -> None:
-    now = dict(members(getattr(views, name)))
-    for member, kind in OFFERED["json"][name].items():
-        assert member in now
-        assert _words(kind) <= _words(now[member]), member
+@since_0_3
+def test_pool_and_mirror_layouts_and_device_names(version: str) -> None:
+    released = sample(version, "devices")
+    desired = unpack(released.pop("desired"))
+    assert list(lost(released, devices.describe(desired))) == []
+
+
+@since_0_3
+def test_mirror_mark(version: str) -> None:
+    mark = sample(version, "devices")["mirror_mark"]
+    leg = bytes(mark["offset"]) + bytes.fromhex(mark["hex"]) + bytes(4096)
+    with patch.object(direct_io, "read", lambda _, offset, length: leg[offset:][:length]):
+        assert mirrors._read_mark("leg") == mirrors.Mark(7, logged=True)
+
+
+@since_0_3
+def test_volume_streams(version: str) -> None:
+    released = {name: unpack(text) for name, text in sample(version, "streams").items()}
+    volume = bytearray(len(streams.MONDAY))
+    for name, header, expected in (
+        ("full", streams.FULL, streams.MONDAY),
+        ("incremental", streams.INCREMENTAL, streams.TUESDAY),
+    ):
+        reader = StreamReader(io.BytesIO(released[name]))
+        for part in reader.parts():
+            volume[part.offset_bytes : part.end_bytes] = part.content or bytes(part.length_bytes)
+        assert (reader.copy, volume) == (header, expected)
+    assert streams.export() == released, "the release must be able to import current streams"
+
+
+@since_0_3
+def test_cluster_backup(version: str, state: Path, tmp_path: Path) -> None:
+    parsed = backup.parse(io.BytesIO(unpack(sample(version, "backup"))))
+    assert parsed.identity == identity_file.load(state)
+    assert parsed.view("").volumes == 5
+    restored = tmp_path / "restored"
+    restored.mkdir()
+    backup.restore(parsed, restored)
+    for path in state.glob("*/*.pem"):
+        assert (restored / path.relative_to(state)).read_bytes() == path.read_bytes()
+    assert database(restored / RESTORED) == database(state / "manager.db")
+
+
+@since_0_3
+async def test_etcd(version: str, state: Path, tmp_path: Path) -> None:
+    released = sample(version, "etcd")
+    puts = [{"request_put": {"key": encoded(key), "value": released[key]}} for key in released]
+    with one_member(tmp_path) as gateway:
+        gateway.call("kv/txn", {"success": puts}, 60)
+        with closing(EtcdRecords(NodeId("n2"), gateway, tmp_path / "absent.db")) as records:
+            store = await records.open()
+            assert store.load() == database(state / "manager.db")
+            assert await records.claim() == "n1"
+        # Managers of both releases must fence each other with the same key.
+        assert dump_etcd(gateway).keys() == released.keys()
+
+
+# --- interfaces -------------------------------------------------------------------------------
+
+
+@pytest.fixture(scope="module")
+def offered() -> dict[str, Any]:
+    return interfaces.offered()
+
+
+def withdrawn(old: Any, new: Any, where: str) -> Iterator[str]:
+    """Yields what an interface has lost. Additions are allowed, and order does not matter."""
+    if isinstance(old, dict) and new is not None:
+        for key, value in old.items():
+            yield from withdrawn(value, new.get(key), f"{where}.{key}")
+    elif isinstance(old, list) and new is not None:
+        yield from (f"{where}: {each}" for each in old if each not in new)
+    elif not _words(str(old)) <= _words(str(new)):
+        yield f"{where}: {old!r} is now {new!r}"
+
+
+@pytest.mark.parametrize(
+    ("version", "name"), [(each, name) for each in RELEASES for name in sample(each, "offered")]
+)
+def test_interface(version: str, name: str, offered: dict[str, Any]) -> None:
+    released = sample(version, "offered")[name]
+    assert released
+    if name == "commands":  # the sample of 0.2.0 also has the internal names of arguments
+        released = {key: [w for w in words if w[0] == "-"] for key, words in released.items()}
+    assert list(withdrawn(released, offered[name], name)) == []
 
 
 def _words(kind: str) -> set[str]:
@@ -148,11 +282,14 @@ def _words(kind: str) -> set[str]:
     return set(re.findall("`([^`]+)`", kind)) if kind.startswith("one of") else {kind}
 
 
-def test_settings() -> None:
-    assert set(OFFERED["settings"]) <= set(ALLOWED_VALUES)
-
-
-@pytest.mark.parametrize("interface", list(DBUS), ids=lambda each: each.get("name"))
+@pytest.mark.parametrize(
+    "interface",
+    [
+        pytest.param(each, id=f"{version}-{each.get('name')}")
+        for version in RELEASES
+        for each in ET.parse(SAMPLES / version / "dbus.xml").getroot()
+    ],
+)
 def test_dbus(interface: ET.Element) -> None:
     now = SHIPPED.find(f"interface[@name='{interface.get('name')}']")
     assert now is not None
@@ -167,52 +304,51 @@ def _arguments(member: ET.Element) -> list[tuple[str | None, str | None]]:
     return [(each.get("type"), each.get("direction")) for each in member.findall("arg")]
 
 
-def released_program(tmp_path: Path, program: str, content: bytes) -> Any:
-    """What a program of release 0.2.0 prints, as JSON, about the content."""
-    package = SAMPLES / "packages-0.2.0/python3-vastskyd_0.2.0_all.deb"
-    subprocess.run(["dpkg-deb", "-x", package, tmp_path], check=True)
-    (modules,) = tmp_path.glob("usr/lib/python3*/dist-packages")
-    ran = subprocess.run(
-        [sys.executable, "-P", "-c", program],
-        check=False,
-        input=content,
-        env={"PYTHONPATH": str(modules)},
-        capture_output=True,
-        timeout=30,
-    )
-    assert ran.returncode == 0, ran.stderr.decode()
-    return json.loads(ran.stdout)
+# --- the code of earlier releases -------------------------------------------------------------
 
 
-def test_the_release_reads_todays_disks(state: Path, tmp_path: Path) -> None:
-    path = next((state / "disks").iterdir())
-    description, generation = decode(path.read_bytes())
+def released_program(version: str, program: str, content: bytes) -> Any:
+    """Runs a program with the modules of a release, and returns the JSON that it prints."""
+    require_history(version)
+    if version == "0.2.0":
+        for current, former in FORMER_IMPORTS.items():
+            program = program.replace(current, former)
+    return json.loads(run_python(version, "-c", program, stdin=content))
+
+
+@all_releases
+def test_the_release_reads_todays_disks(version: str, state: Path) -> None:
+    disks = [decode(path.read_bytes()) for path in sorted((state / "disks").iterdir())]
+    description, generation = max(disks, key=lambda each: len(each[0].extents))
     program = """if True:
         import json, sys, msgspec
-        from vastskyd.ondisk.codec import decode
+        from vastskyd.model.disk_metadata_codec import decode
         print(json.dumps(msgspec.to_builtins(decode(sys.stdin.buffer.read()))))"""
-    read = released_program(tmp_path, program, encode(description, generation + 1))
+    read = released_program(version, program, encode(description, generation + 1))
     assert list(lost(read, [whole(description), generation + 1])) == []
 
 
-def test_a_request_is_the_same_after_an_upgrade(tmp_path: Path) -> None:
+@all_releases
+def test_a_request_is_the_same_after_an_upgrade(version: str) -> None:
     """The manager remembers the digest of a request beside its idempotency key."""
     program = """if True:
         import json
-        from vastskyd.core.api import AttachVolume, CreateVolume
-        from vastskyd.roles.acts import _digest
+        from vastskyd.model.requests import AttachVolume, CreateVolume
+        from vastskyd.manager.commands.dispatch import _digest
         asked = CreateVolume(name="v", size_bytes=8), AttachVolume(volume="v", head="n1")
         print(json.dumps([_digest(request) for request in asked]))"""
     asked = CreateVolume(name="v", size_bytes=8), AttachVolume(volume="v", head=NodeId("n1"))
-    assert released_program(tmp_path, program, b"") == [_digest(request) for request in asked]
+    assert released_program(version, program, b"") == [_digest(request) for request in asked]
 
 
-def test_defaults_never_change(tmp_path: Path) -> None:
+@all_releases
+def test_defaults_never_change(version: str) -> None:
     """Members that have their defaults are not sent: all releases must mean the same by that."""
     program = """if True:
         import json, msgspec
-        import vastskyd.core.witness, vastskyd.wire.messages
-        from vastskyd.core.model import Record
+        import vastskyd.model.host_inventory, vastskyd.peers.messages
+        import vastskyd.manager.commands.dispatch, vastskyd.model.disk_metadata_codec
+        from vastskyd.model.record import Record
         def of(kind):
             yield kind.__name__, {
                 field.encode_name: msgspec.to_builtins(field.default)
@@ -222,24 +358,79 @@ def test_defaults_never_change(tmp_path: Path) -> None:
             for each in kind.__subclasses__():
                 yield from of(each)
         print(json.dumps(dict(of(Record))))"""
-    old = released_program(tmp_path, program, b"")
+    old = released_program(version, program, b"")
     for kind in kinds():
-        defaults = old.get(FORMER_NAMES.get(kind.__name__, kind.__name__), {})
+        defaults = old.get(name_in(version, kind), {})
         for field in msgspec.structs.fields(kind):
             if field.encode_name in defaults:
                 before = defaults[field.encode_name]
                 assert list(lost(before, whole(field.default))) == [], f"{kind} {field.name}"
 
 
-def test_the_release_reads_todays_desired_state(tmp_path: Path) -> None:
+@all_releases
+def test_the_release_reads_todays_desired_state(version: str) -> None:
     """Some members have other names in today's code than on the wire."""
     disk = DiskSpec(id=DiskId("d"), path="/dev/sdb", serial="s", enrol=True, automatic=True)
     desired = NodeDesiredState(revision=7, storage=StorageDesiredState(disks=(disk,)))
-    sent = msgspec.msgpack.encode(adapt(ApplyDesiredState(desired=desired), OLDEST))
+    request = ApplyDesiredState(desired=desired)
+    sent = msgspec.msgpack.encode(adapt_request(request, RELEASES[version].level))
     program = """if True:
         import json, sys, msgspec
-        from vastskyd.core.api import ApplyDocument
-        read = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=ApplyDocument).document
-        (disk,) = read.storage.disks
-        print(json.dumps([read.revision, disk.path, disk.enrol, disk.unasked, disk.wipe]))"""
-    assert released_program(tmp_path, program, sent) == [7, "/dev/sdb", True, True, False]
+        from vastskyd.model.peer_requests import ApplyDesiredState
+        read = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=ApplyDesiredState)
+        print(json.dumps(msgspec.to_builtins(read)["document"]))"""
+    read = released_program(version, program, sent)
+    (seen,) = read["storage"]["disks"]
+    assert [read["revision"], seen["path"]] == [7, "/dev/sdb"]
+    assert [seen["enrol"], seen["unasked"], seen.get("wipe", False)] == [True, True, False]
+
+
+@pytest.fixture(scope="module")
+def captured() -> cluster.Capture:
+    """The sample cluster, run by current code. It uses no feature newer than release 0.3.0."""
+    return cluster.capture()
+
+
+@since_0_3
+def test_a_manager_of_the_release_reads_todays_records(
+    version: str, captured: cluster.Capture, tmp_path: Path
+) -> None:
+    """With several managers, an old one may take over from a new one during an upgrade."""
+    state = tmp_path / "state"
+    write_directory(captured, state)
+    program = f"""if True:
+        import io, json, pathlib, sys, msgspec
+        from vastskyd.manager.state.cluster_state import load
+        from vastskyd.node import backup
+        from vastskyd.store.sqlite import SqliteStore
+        raw = SqliteStore(pathlib.Path({str(state)!r}, "manager.db")).load()
+        both = load(raw), backup.parse(io.BytesIO(sys.stdin.buffer.read())).state()
+        tables = [{{kind: dict(getattr(each, kind)) for kind in raw}} for each in both]
+        print(json.dumps(msgspec.to_builtins(tables)))"""
+    written = {
+        kind: {key: msgspec.msgpack.decode(content) for key, content in entries.items()}
+        for kind, entries in database(state / "manager.db").items()
+    }
+    read = released_program(version, program, cluster_backup(state))
+    assert list(lost([written, written], read)) == []
+
+
+@since_0_3
+def test_the_release_reads_todays_messages(version: str, captured: cluster.Capture) -> None:
+    level, messages, sent = RELEASES[version].level, {}, {}
+    for method, (asked, answered) in captured.messages.items():
+        request = msgspec.msgpack.decode(asked, type=BY_METHOD[method])
+        answer = msgspec.msgpack.decode(answered, type=ANSWERS[type(request)])
+        messages[method] = whole((request, answer))
+        sent[method] = adapt_request(request, level), adapt(answer, level)
+    program = """if True:
+        import json, sys, msgspec
+        from vastskyd.model.peer_requests import ANSWERS, BY_METHOD
+        sent = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=dict[str, msgspec.Raw])
+        for method, pair in sent.items():
+            kind = BY_METHOD[method]
+            sent[method] = msgspec.msgpack.decode(pair, type=tuple[kind, ANSWERS[kind]])
+        print(json.dumps(msgspec.to_builtins(sent)))"""
+    read = released_program(version, program, msgspec.msgpack.encode(sent))
+    assert {"create_volume", "clone_volume"} < read.keys()
+    assert list(lost(read, messages)) == []

@@ -1,13 +1,12 @@
 """Hosts of earlier releases decode current records: tests/samples lists their members."""
 
-import json
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any, ClassVar
 
 import msgspec
 import pytest
 
+from tests.samples import sample
 from tools.releases.history import RELEASES
 from tools.releases.samples.protocol import kinds
 from vastskyd.model.desired_state import NodeDesiredState
@@ -20,8 +19,7 @@ from vastskyd.model.record import Record
 from vastskyd.model.records import Layout
 from vastskyd.model.requests import CreateVolume, ExplainPlacement
 
-SAMPLES = Path(__file__).parents[1] / "samples"
-RELEASED = {each: json.loads((SAMPLES / each / "records.json").read_text()) for each in RELEASES}
+RELEASED = {version: sample(version, "records") for version in RELEASES}
 
 
 class Inner(Record):

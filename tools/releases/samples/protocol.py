@@ -4,6 +4,7 @@ import pkgutil
 from importlib import import_module
 
 import vastskyd.model
+import vastskyd.peers.join_token
 import vastskyd.peers.messages
 from vastskyd.model.record import Record
 

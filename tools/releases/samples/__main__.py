@@ -1,0 +1,33 @@
+"""Writes all samples to a new directory. `python -m tools.releases samples` runs this."""
+
+import sys
+import tempfile
+from pathlib import Path
+
+from . import cluster, devices, interfaces, protocol, state, streams
+from .text import pack, pack_directory, to_json
+
+
+def main(output: Path, scratch: Path) -> None:
+    captured = cluster.capture()
+    directory = scratch / "state"
+    state.write_directory(captured, directory)
+    samples = {
+        "state": pack_directory(directory),
+        "backup": pack(state.cluster_backup(directory)),
+        "etcd": state.etcd_contents(directory, scratch / "etcd"),
+        "records": protocol.members(),
+        "messages": {method: list(map(pack, pair)) for method, pair in captured.messages.items()},
+        "devices": {"desired": pack(captured.desired), **devices.describe(captured.desired)},
+        "streams": {name: pack(content) for name, content in streams.export().items()},
+        "offered": interfaces.offered(),
+    }
+    output.mkdir(parents=True)
+    for name, sample in samples.items():
+        (output / f"{name}.json").write_text(to_json(sample) + "\n")
+    (output / "dbus.xml").write_text(interfaces.dbus_xml())
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as temporary:
+        main(Path(sys.argv[1]), Path(temporary))
