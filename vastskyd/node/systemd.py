@@ -1,22 +1,34 @@
 """Reports vastskyd's state to systemd, and writes its log to the journal.
 
-This needs python3-systemd, a Debian package. Without it, as in a virtual environment, the log goes
-to stderr and systemd is not notified.
+Structured journal fields need systemd-python, the `journal` extra. Without it the journal receives
+each message and its priority through stderr.
 """
 
 import logging
 import os
+import socket
 import sys
 
+log = logging.getLogger(__name__)
+
 _WATCHDOG_DEFAULT_S = 10.0
+_NOTIFY_TIMEOUT_S = 30.0
+_SYSLOG_PRIORITIES = {logging.CRITICAL: 2, logging.ERROR: 3, logging.WARNING: 4, logging.INFO: 6}
+_SYSLOG_DEBUG = 7
 
 
 def notify(state: str) -> None:
-    """Sends a line of sd_notify(3)."""
-    if "NOTIFY_SOCKET" in os.environ:
-        from systemd import daemon  # noqa: PLC0415 — only under systemd
-
-        daemon.notify(state)
+    """Sends a message of the sd_notify(3) protocol. A failure is only logged."""
+    address = os.environ.get("NOTIFY_SOCKET")
+    if not address:
+        return
+    try:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+            channel.settimeout(_NOTIFY_TIMEOUT_S)
+            channel.connect(f"\0{address[1:]}" if address.startswith("@") else address)
+            channel.send(state.encode(errors="replace"))
+    except OSError as error:
+        log.warning("cannot notify systemd at %s: %s", address, error)
 
 
 def watchdog_interval_s() -> float:
@@ -32,12 +44,27 @@ def _is_journal(stream: int) -> bool:
     return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 
 
+class _PriorityFormatter(logging.Formatter):
+    """Prefixes each line with its priority, as sd-daemon(3) describes."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        priority = _SYSLOG_PRIORITIES.get(record.levelno, _SYSLOG_DEBUG)
+        return "\n".join(f"<{priority}>{line}" for line in super().format(record).splitlines())
+
+
 def journal_handler() -> logging.Handler:
     """Returns a handler for the journal, with each record's extra members as fields, if stderr
     leads there; else one for stderr."""
+    handler: logging.Handler = logging.StreamHandler(sys.stderr)
     if _is_journal(sys.stderr.fileno()):
-        from systemd.journal import JournalHandler  # noqa: PLC0415 — only under systemd
-
-        handler: logging.Handler = JournalHandler(SYSLOG_IDENTIFIER="vastskyd")
-        return handler
-    return logging.StreamHandler(sys.stderr)
+        try:
+            from systemd.journal import JournalHandler  # noqa: PLC0415 — only under systemd
+        except ImportError:
+            handler.setFormatter(_PriorityFormatter())
+            sys.stderr.write(
+                "logging without journal fields such as VASTSKY_EVENT; they need systemd-python:"
+                " install the `journal` extra, vastskyd[journal]\n"
+            )
+        else:
+            handler = JournalHandler(SYSLOG_IDENTIFIER="vastskyd")
+    return handler
