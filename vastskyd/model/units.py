@@ -105,6 +105,15 @@ def format_above(size_bytes: int, less_bytes: int) -> str:
     return _in_unit(size_bytes, power, 1)
 
 
+def format_unrounded(size_bytes: int) -> str:
+    """Returns the size in the largest unit that needs no rounding.
+
+    >>> format_unrounded(GIB + 100 * MIB), format_unrounded(GIB + 512 * MIB)
+    ('1124.0 MiB', '1.5 GiB')
+    """
+    return format_above(size_bytes, size_bytes - 1)
+
+
 def _in_unit(size_bytes: int, power: int, decimals: int) -> str:
     if power == 0:
         return f"{size_bytes} B"

@@ -1,5 +1,7 @@
 """Carries out the requests of users to enrol and retire disks."""
 
+import shlex
+
 from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.rules.disk_retirement import retire
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk, names_of
@@ -73,11 +75,13 @@ def _candidate(candidates: tuple[CandidateStatus, ...], request: EnrolDisk) -> C
     for candidate in candidates:
         if request.path == candidate.path or request.path in candidate.aliases:
             return candidate
-    raise NotFoundError(
-        f"{request.node} has no free disk {request.path}",
-        hint=f"`vastskyctl disk list --all --node {request.node}` shows its disks. Removable media"
-        " (cards, sticks) are not used, and others are not seen by the host",
-    )
+    hint = f"`vastskyctl disk list --all --node {request.node}` shows its disks. "
+    if request.path.startswith("/") and not request.path.startswith("/dev/"):
+        unit = f"systemd-escape --path --template=vastsky-file@.service {shlex.quote(request.path)}"
+        hint += f'To use a file as a disk, first run there: `systemctl enable --now "$({unit})"`'
+    else:
+        hint += "Removable media (cards, sticks) are not used, and others are not seen by the host"
+    raise NotFoundError(f"{request.node} has no free disk {request.path}", hint=hint)
 
 
 def retire_disk(context: PlanningContext, request: RetireDisk) -> Job:

@@ -13,7 +13,7 @@ from vastskyd.model.jobs import Job, JobKind
 from vastskyd.model.records import Severity, Volume, VolumeState
 from vastskyd.model.reported_state import VolumeCondition
 from vastskyd.model.requests import GrowVolume, RenameVolume
-from vastskyd.model.units import align_up, format_size
+from vastskyd.model.units import align_up, format_unrounded
 
 
 def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
@@ -24,7 +24,7 @@ def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
     size_bytes = align_up(request.size_bytes)
     if is_thin(volume):
         context.records.put(msgspec.structs.replace(volume, size_bytes=size_bytes))
-        message = f"volume {volume.name} has {format_size(size_bytes)} now"
+        message = f"volume {volume.name} has {format_unrounded(size_bytes)} now"
         context.event(Severity.INFO, "volume-grown", volume.id, message)
         return context.start_job(JobKind.GROW, volume.id, volume.name)
     more_bytes = size_bytes - volume.size_bytes
@@ -46,7 +46,7 @@ def _check(context: PlanningContext, volume: Volume, size_bytes: int) -> None:
         )
     if align_up(size_bytes) <= volume.size_bytes:
         raise ConflictError(
-            f"volume {volume.name} has {format_size(volume.size_bytes)}, and cannot shrink",
+            f"volume {volume.name} has {format_unrounded(volume.size_bytes)}, and cannot shrink",
             hint="ask for more, or for +SIZE, which is added",
         )
     check_copied(context, volume, "grow")

@@ -20,7 +20,7 @@ from vastskyd.model.records import (
     Severity,
     Volume,
 )
-from vastskyd.model.units import format_size
+from vastskyd.model.units import format_unrounded
 
 _MAY_RETURN = SERVING | {DiskState.MISSING}
 
@@ -36,7 +36,7 @@ def grow_volumes(context: PlanningContext) -> None:
         if grown is None:
             context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
         elif not grown.growing and _is_seen(context, grown):
-            message = f"volume {grown.name} has {format_size(grown.size_bytes)} now"
+            message = f"volume {grown.name} has {format_unrounded(grown.size_bytes)} now"
             context.end_job(job, message)
 
 
@@ -78,7 +78,7 @@ def _follow(context: PlanningContext, volume: Volume) -> None:
         )
         context.records.put(grown)
         if size_bytes > volume.size_bytes:
-            message = f"volume {volume.name} has {format_size(size_bytes)} now"
+            message = f"volume {volume.name} has {format_unrounded(size_bytes)} now"
             context.event(Severity.INFO, "volume-grown", volume.id, message)
 
 

@@ -1,0 +1,20 @@
+"""The size that `volume grow` reports."""
+
+from tests.sim.cluster import APART, SimCluster
+from tests.sim.test_cluster import simulate
+from vastskyd.model import requests
+from vastskyd.model.records import Layout
+from vastskyd.model.units import GIB, MIB
+
+
+def test_a_small_increase_is_visible() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(
+            requests.CreateVolume(
+                name="v", size_bytes=GIB, thin=True, copies=1, layout=Layout.LINEAR
+            )
+        )
+        job = await cluster.do(requests.GrowVolume(volume="v", size_bytes=GIB + 100 * MIB))
+        assert job.message == "volume v has 1124.0 MiB now"
+
+    simulate(body, lambda: SimCluster(31, APART))
