@@ -26,6 +26,7 @@ from tests.dbus.fake_cluster import (
 )
 from vastskyd.cli import client
 from vastskyd.cli.main import main
+from vastskyd.config.system_paths import start_hint
 from vastskyd.dbus.errors import ProtocolError
 from vastskyd.dbus.message_bus import Message
 from vastskyd.dbus.server import DbusServer
@@ -568,8 +569,7 @@ def test_without_vastskyd() -> None:
     done = runner().invoke(main, ["status"])
     assert done.exit_code == 5
     assert done.stderr == (
-        "vastskyctl: vastskyd is not running on this host\n"
-        "hint: start it with `systemctl start vastskyd`\n"
+        f"vastskyctl: vastskyd is not running on this host\nhint: {start_hint()}\n"
     )
 
 
@@ -577,7 +577,7 @@ def test_without_a_bus(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/nonexistent/bus")
     done = runner().invoke(main, ["status"])
     assert done.exit_code == 5
-    assert "systemctl status dbus" in done.stderr
+    assert start_hint("see `systemctl status dbus`") in done.stderr
 
 
 PROGRAM = "from vastskyd.cli.main import main; main(prog_name='vastskyctl')"

@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
+from vastskyd.config.system_paths import start_hint
 from vastskyd.dbus.blocking_connection import BlockingConnection
 from vastskyd.dbus.errors import error_in
 from vastskyd.dbus.interfaces import OF_KIND, method_for
@@ -36,9 +37,6 @@ _PEER = "org.freedesktop.DBus.Peer"
 _DBUS_ERROR = "org.freedesktop.DBus.Error."
 # Errors of the bus or systemd when vastskyd could not be started.
 _NOT_STARTED = (f"{_DBUS_ERROR}Spawn.", "org.freedesktop.systemd1.")
-_NOT_RUNNING = UnreachableError(
-    "vastskyd is not running on this host", hint="start it with `systemctl start vastskyd`"
-)
 
 
 class _StillStartingError(UnreachableError):
@@ -119,7 +117,7 @@ class Client:
             except Exception as error:
                 raise UnreachableError(
                     f"the system bus cannot be reached: {error or 'it does not answer'}",
-                    hint="see `systemctl status dbus`",
+                    hint=start_hint("see `systemctl status dbus`"),
                 ) from error
             self._ping(self._bus, deadline_s)
         return self._bus
@@ -212,13 +210,17 @@ def _reply(bus: BlockingConnection, call: Message, deadline_s: float) -> Message
     raise error_in(reply.error_name, text) or _bus_error(reply.error_name, text, call.member)
 
 
+def _not_running() -> UnreachableError:
+    return UnreachableError("vastskyd is not running on this host", hint=start_hint())
+
+
 def _bus_error(name: str, text: str, member: str) -> Exception:
     """Returns the VastskyError for an error of the bus or systemd."""
     if name.startswith(_NOT_STARTED):
-        return _NOT_RUNNING
+        return _not_running()
     match name.removeprefix(_DBUS_ERROR):
         case "ServiceUnknown" | "NameHasNoOwner":
-            return _NOT_RUNNING
+            return _not_running()
         case "TimedOut":
             return _StillStartingError(
                 "vastskyd is still starting",

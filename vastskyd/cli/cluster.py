@@ -305,6 +305,9 @@ def _report(host: views.Initialised, as_json: bool, *, dry_run: bool) -> None:
     else:
         roles = ", ".join(host.roles)
         say(f"this host is node {host.node} ({roles}) of cluster {host.cluster_name}")
+    if not as_json:
+        for problem in host.problems:
+            say(f"warning: {problem}", err=True)
 
 
 cluster.add_command(recover)

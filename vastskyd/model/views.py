@@ -576,6 +576,8 @@ class LocalView(Record):
 class Initialised(Record):
     """This host after it has created or joined a cluster."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"problems": 2}
+
     cluster: ClusterId
     """The cluster's id."""
     cluster_name: str
@@ -586,3 +588,5 @@ class Initialised(Record):
     """This host's roles."""
     addresses: tuple[str, ...] = ()
     """The addresses at which other hosts reach this one, one for each data network."""
+    problems: tuple[str, ...] = ()
+    """What this host lacks for its roles and how to get it, as sentences."""

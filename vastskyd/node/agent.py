@@ -106,6 +106,8 @@ class NodeAgent:
         self._sequence = 0
         self._report_due = _Wakeup()
         self._last_sent: _Content | None = None
+        self.reported_problems: tuple[str, ...] | None = None
+        """The problems in the last report that the manager acknowledged in this session."""
 
     def add_service(self, name: str, service: Service) -> None:
         """Runs the service, too. `name` is that of its member in the desired state."""
@@ -123,6 +125,7 @@ class NodeAgent:
     def session_up(self) -> None:
         """Sends the next report in full: the manager or its session is new."""
         self._last_sent = None
+        self.reported_problems = None
         self._report_due.set()
 
     async def answer(self, peer: NodeId, request: Record) -> Record:
@@ -283,4 +286,5 @@ class NodeAgent:
             self._last_sent = None
             log.debug("report: %s", error.message)
             return False
+        self.reported_problems = problems
         return True

@@ -235,6 +235,11 @@ class ClusterNode:
         """Tells whether this host is the manager or has a session with it."""
         return self.managers.leader in self._peers.connected()
 
+    def has_reported(self, problems: tuple[str, ...] = ()) -> bool:
+        """Returns whether the manager has a report from this node that includes these problems."""
+        reported = self._agent.reported_problems
+        return self.connected and reported is not None and set(problems) <= set(reported)
+
     def local_volumes(self) -> tuple[views.LocalVolume, ...]:
         """Returns the volumes attached to this host. Works without the manager."""
         return self._agent.local_volumes(connected=self.connected)

@@ -1,7 +1,6 @@
 """Runs vastskyd on a host, with or without a cluster, and serves its D-Bus interface."""
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -48,6 +47,7 @@ from vastskyd.node.manager_storage import ManagerStorage
 from vastskyd.node.managers import Managers, connection_delay_s
 from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.node.own_certificate import CertificateFiles
+from vastskyd.node.preflight import Preflight, missing_for
 from vastskyd.node.shutdown_notice import give_notice, is_shutting_down
 from vastskyd.node.transports import end_kernel_targets, make_target
 from vastskyd.peers.ca import finish_save, parse_certificate, shown_by
@@ -68,7 +68,7 @@ _CREDENTIALS = Path("/run/credentials")
 
 # At the first boot the network or the manager may not be up yet.
 _JOIN_AGAIN_S = 10.0
-_READY_S = 3.0
+_READY_S = 60.0
 _READY_PAUSE_S = 0.1
 
 
@@ -95,6 +95,8 @@ class Host:
         self._clock = SystemClock()
         self._identity = identities.load(config.state_path)
         self._member: ClusterNode | None = None
+        self._preflight: Preflight | None = None
+        self._is_running = False
         self._certificates: Certificates | None = None
         self._has_identity = asyncio.Event()
         self._identity_changed = asyncio.Event()
@@ -110,9 +112,11 @@ class Host:
         """Waits until the host belongs to a cluster, then runs its services until cancelled. Its
         metrics are served all the time."""
         metrics = asyncio.create_task(self._metrics.run(), name="metrics")
+        self._is_running = True
         try:
             await self._run_services()
         finally:
+            self._is_running = False
             metrics.cancel()
             await asyncio.gather(metrics, return_exceptions=True)
 
@@ -245,6 +249,7 @@ class Host:
         self._member = ClusterNode(identity, ports, *tuning(self._new_config))
         self._member.tell(self._view_changed.set)
         self._member.identity_changed = self._change_identity
+        self._preflight = Preflight(self._member)
         servers = ServerCertificates(ports.exports, config.runtime_path, self._clock, _run)
         certificates = self._certificates = self._make_certificates(
             identity, hub, storage.issuer, servers
@@ -255,6 +260,7 @@ class Host:
                 group.create_task(certificates.run(), name="certificates")
                 group.create_task(storage.run(self._certificates_changed), name="etcd")
                 group.create_task(self._member.run(), name="member")
+                group.create_task(self._preflight.run(), name="preflight")
                 await hub.start()
                 for manager in self._member.managers.hosts.values():
                     if manager.node != identity.node:
@@ -331,7 +337,7 @@ class Host:
         return "" if self._certificates is None else self._certificates.ended()
 
     async def init(self, request: requests.InitCluster) -> views.Initialised:
-        made = await self._enter_cluster(
+        identity = await self._enter_cluster(
             lambda: asyncio.to_thread(
                 bootstrap.found,
                 self._join_config(),
@@ -342,28 +348,44 @@ class Host:
             ),
             dry_run=request.dry_run,
         )
-        if Role.STORAGE in made.roles and not request.dry_run:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_READY_S):
-                    await self._disks_known(made.node)
-        return made
-
-    async def _disks_known(self, node: NodeId) -> None:
-        """Waits until the manager knows this host's disks, as a script's next command expects."""
-        while True:
-            with contextlib.suppress(VastskyError):
-                found = await self.ask(requests.ListDisks(node=node, limit=1))
-                if isinstance(found, views.DiskList) and found.disks:
-                    return
-            await asyncio.sleep(_READY_PAUSE_S)
+        encryption = request.encryption or self._new_config.placement.data_encryption
+        missing = missing_for(identity, request.transport, encryption)
+        if not request.dry_run:
+            missing = await self._wait_until_usable(missing)
+        return _initialised(identity, missing)
 
     async def join(self, request: requests.JoinCluster) -> views.Initialised:
-        before = self._identity
-        if before is not None and self._is_renewal(request):
-            if request.dry_run:
-                return _initialised(before)
-            return await self._join_again(before, request)
-        return await self._enter_cluster(lambda: self._join(request), dry_run=request.dry_run)
+        identity = self._identity
+        if identity is None or not self._is_renewal(request):
+            identity = await self._enter_cluster(
+                lambda: self._join(request), dry_run=request.dry_run
+            )
+        elif not request.dry_run:
+            identity = await self._join_again(identity, request)
+        missing = missing_for(identity)
+        if not request.dry_run:
+            missing = await self._wait_until_usable(missing)
+        return _initialised(identity, missing)
+
+    async def _wait_until_usable(self, missing: tuple[str, ...]) -> tuple[str, ...]:
+        """Waits until the manager knows this node's disks and problems, as a script's next command
+        expects. Returns `missing`, updated for the cluster's settings."""
+        try:
+            async with asyncio.timeout(_READY_S):
+                while self._is_running:
+                    if self._has_reported(()) and self._preflight is not None:
+                        missing = await self._preflight.check()
+                        if self._has_reported(missing):
+                            break
+                    await asyncio.sleep(_READY_PAUSE_S)
+        except TimeoutError:
+            late = "this node has not reported to the manager yet; see `vastskyctl status --local`"
+            return (*missing, late)
+        return missing
+
+    def _has_reported(self, problems: tuple[str, ...]) -> bool:
+        node = self._member
+        return node is not None and node.identity == self._identity and node.has_reported(problems)
 
     def _join(self, request: requests.JoinCluster) -> Awaitable[Identity]:
         return bootstrap.enter(
@@ -381,9 +403,7 @@ class Host:
             and request.roles in ((), now.roles)
         )
 
-    async def _join_again(
-        self, before: Identity, request: requests.JoinCluster
-    ) -> views.Initialised:
+    async def _join_again(self, before: Identity, request: requests.JoinCluster) -> Identity:
         """Gets a new certificate for this host, which keeps its name, roles and disks."""
         async with self._changing:
             wanted = msgspec.structs.replace(
@@ -400,11 +420,11 @@ class Host:
             if self._identity != before:
                 self._identity_changed.set()
             self._view_changed.set()
-        return _initialised(self._identity)
+        return self._identity
 
     async def _enter_cluster(
         self, act: Callable[[], Awaitable[Identity]], *, dry_run: bool
-    ) -> views.Initialised:
+    ) -> Identity:
         async with self._changing:
             if self._identity is not None:
                 manager = None if self._member is None else self._member.manager
@@ -414,11 +434,11 @@ class Host:
             await self._refuse_strange_volumes()
             entered = await act()
             if dry_run:
-                return _initialised(entered)
+                return entered
             self._identity = entered
             self._has_identity.set()
             self._view_changed.set()
-        return _initialised(self._identity)
+        return entered
 
     async def _refuse_strange_volumes(self) -> None:
         """Raises BusyError if volumes of another cluster are attached here: the head role would
@@ -501,13 +521,14 @@ async def let_go(calls: Calls) -> None:
         kernel.close()
 
 
-def _initialised(identity: Identity) -> views.Initialised:
+def _initialised(identity: Identity, problems: tuple[str, ...]) -> views.Initialised:
     return views.Initialised(
         cluster=identity.cluster,
         cluster_name=identity.cluster_name,
         node=identity.node,
         roles=identity.roles,
         addresses=identity.addresses,
+        problems=problems,
     )
 
 

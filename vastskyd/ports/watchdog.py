@@ -50,6 +50,7 @@ class Watchdog:
         self._loops: dict[asyncio.Task[Any] | None, tuple[str, float]] = {}
         self._failing: dict[str, _Failing] = {}
         self._problems: dict[str, str] = {}
+        self._missing: tuple[str, ...] = ()
 
     @contextmanager
     def loop(self, name: str) -> Iterator[None]:
@@ -102,12 +103,22 @@ class Watchdog:
             self._problems[what] = message
             self.changed()
 
+    def set_missing(self, missing: tuple[str, ...]) -> None:
+        """Replaces the host's missing prerequisites: problems that no retry solves."""
+        if missing != self._missing:
+            for each in missing:
+                if each not in self._missing:
+                    log.warning("%s", each)
+            self._missing = missing
+            self.changed()
+
     def problems(self) -> tuple[str, ...]:
         """Returns the current problems of all loops, as sentences."""
         since_s = self._clock.monotonic_s() - TOLD_S
         found = {name: f.message for name, f in self._failing.items() if f.last_s > since_s}
         found |= {what: message for what, message in self._problems.items() if message}
-        return tuple(f"{name}: {message}; it is tried again" for name, message in found.items())
+        retried = [f"{name}: {message}; it is tried again" for name, message in found.items()]
+        return (*self._missing, *retried)
 
     def stuck(self) -> dict[str, float]:
         """Returns the loops that hang, with the seconds since they were last alive."""

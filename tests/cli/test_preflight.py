@@ -1,0 +1,18 @@
+"""How `cluster init` and `join` report missing prerequisites."""
+
+import json
+
+import msgspec
+import pytest
+
+from tests.cli.conftest import Run
+from tests.dbus import fake_cluster
+
+
+@pytest.mark.parametrize("words", ["cluster init --single", "join secret --dry-run"])
+def test_problems_are_warnings(run: Run, monkeypatch: pytest.MonkeyPatch, words: str) -> None:
+    answer = msgspec.structs.replace(fake_cluster.JOIN, problems=("missing programs: mdadm",))
+    monkeypatch.setattr(fake_cluster, "JOIN", answer)
+    done = run(*words.split())
+    assert (done.exit_code, done.stderr) == (0, "warning: missing programs: mdadm\n")
+    assert json.loads(run(*words.split(), "--json").stdout)["problems"] == list(answer.problems)

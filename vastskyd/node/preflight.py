@@ -1,0 +1,57 @@
+"""Keeps a running node's missing prerequisites listed among its problems."""
+
+import asyncio
+import contextlib
+
+from vastskyd.model import requests, views
+from vastskyd.model.errors import VastskyError
+from vastskyd.model.identity import Identity
+from vastskyd.model.records import Encryption, Transport
+from vastskyd.node.cluster_node import ClusterNode
+from vastskyd.node.prerequisites import find_missing, needs_of
+
+_INTERVAL_S = 10.0
+_ASK_TIMEOUT_S = 5.0
+
+
+def missing_for(
+    identity: Identity,
+    transport: Transport | None = Transport.NBD,
+    encryption: Encryption = Encryption.TLS,
+) -> tuple[str, ...]:
+    """Returns what this host lacks in a cluster with these settings. Without a transport, checks
+    only what every cluster needs."""
+    nbd, tls = transport == Transport.NBD, encryption == Encryption.TLS
+    return find_missing(needs_of(identity.roles, len(identity.addresses), nbd=nbd, tls=tls))
+
+
+class Preflight:
+    """Repeats the check, so that a repair takes effect without a restart."""
+
+    def __init__(self, node: ClusterNode) -> None:
+        self._node = node
+        self._settings: tuple[Transport | None, Encryption] = (None, Encryption.NONE)
+
+    async def run(self) -> None:
+        while True:
+            async with self._node.progress.turn("preflight check"):
+                await self.check()
+            await asyncio.sleep(_INTERVAL_S)
+
+    async def check(self) -> tuple[str, ...]:
+        """Updates the node's problems. Queries the manager only if the result depends on the
+        cluster's settings."""
+        identity = self._node.identity
+        missing = missing_for(identity)
+        if missing and missing != missing_for(identity, None):
+            await self._refresh_settings()
+            missing = missing_for(identity, *self._settings)
+        self._node.progress.set_missing(missing)
+        return missing
+
+    async def _refresh_settings(self) -> None:
+        with contextlib.suppress(VastskyError, TimeoutError):
+            async with asyncio.timeout(_ASK_TIMEOUT_S):
+                status = await self._node.ask(requests.ShowStatus(brief=True))
+            if isinstance(status, views.ClusterStatus):
+                self._settings = status.transport, status.encryption
