@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from vastskyd.config.system_paths import start_hint
 from vastskyd.node.systemd import _is_journal
 
 NOBODY = 65534
@@ -42,4 +43,5 @@ def test_who_is_not_root_is_told_so() -> None:
         env=os.environ | {"JOURNAL_STREAM": "1:2"},
     )  # fmt: skip
     assert done.returncode == 1
-    assert done.stderr == "vastskyd has to run as root; `systemctl start vastskyd` starts it\n"
+    hint = start_hint("`systemctl start vastskyd` starts it")
+    assert done.stderr == f"vastskyd has to run as root; {hint}\n"

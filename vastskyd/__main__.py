@@ -9,6 +9,7 @@ from pathlib import Path
 from vastskyd import __version__
 from vastskyd.config.files import load
 from vastskyd.config.settings import DEFAULT_PATH
+from vastskyd.config.system_paths import start_hint
 from vastskyd.model.errors import InvalidError
 
 
@@ -27,8 +28,15 @@ def main() -> None:
         action="store_true",
         help="take this host's volumes down: for vastsky-let-go.service, when the host shuts down",
     )
+    _add_install_options(parser)
     parser.add_argument("--version", action="version", version=f"vastskyd {__version__}")
     arguments = parser.parse_args()
+    if arguments.install_system_files or arguments.remove_system_files:
+        from vastskyd.install import command  # noqa: PLC0415 — see above
+
+        sys.exit(command.main(remove=arguments.remove_system_files, dry_run=arguments.dry_run))
+    if arguments.dry_run:
+        parser.error("--dry-run needs --install-system-files or --remove-system-files")
     if arguments.let_go:
         from vastskyd import program  # noqa: PLC0415 — see above
 
@@ -43,11 +51,26 @@ def main() -> None:
     if arguments.check_config:
         return
     if os.geteuid() != 0:
-        sys.stderr.write("vastskyd has to run as root; `systemctl start vastskyd` starts it\n")
+        hint = start_hint("`systemctl start vastskyd` starts it")
+        sys.stderr.write(f"vastskyd has to run as root; {hint}\n")
         sys.exit(1)
     from vastskyd import program  # noqa: PLC0415 — see above
 
     program.run(loaded, read)
+
+
+def _add_install_options(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("after an installation with pip")
+    action = group.add_mutually_exclusive_group()
+    action.add_argument(
+        "--install-system-files",
+        action="store_true",
+        help="install the systemd units, udev rules, and D-Bus and polkit files",
+    )
+    action.add_argument(
+        "--remove-system-files", action="store_true", help="stop vastskyd and remove these files"
+    )
+    group.add_argument("--dry-run", action="store_true", help="only show what would be changed")
 
 
 if __name__ == "__main__":
