@@ -29,8 +29,22 @@ def main() -> None:
         help="take this host's volumes down: for vastsky-let-go.service, when the host shuts down",
     )
     _add_install_options(parser)
+    parser.add_argument(
+        "--simulate",
+        action="store_true",
+        help="try Vastsky on a simulated cluster, without root: start a shell, or run -- COMMAND",
+    )
+    parser.add_argument("command", nargs="*", metavar="COMMAND", help="only with --simulate")
     parser.add_argument("--version", action="version", version=f"vastskyd {__version__}")
     arguments = parser.parse_args()
+    if arguments.simulate:
+        if {name for name, value in vars(arguments).items() if value} - {"simulate", "command"}:
+            parser.error("--simulate cannot be combined with other options")
+        from vastskyd.simulator.live.main import simulate  # noqa: PLC0415 — see above
+
+        sys.exit(simulate(arguments.command))
+    if arguments.command:
+        parser.error(f"unrecognized arguments: {' '.join(arguments.command)}")
     if arguments.install_system_files or arguments.remove_system_files:
         from vastskyd.install import command  # noqa: PLC0415 — see above
 

@@ -16,6 +16,7 @@ import click
 from vastskyd.cli.new_file import new_file
 from vastskyd.cli.options import json_option, yes_option
 from vastskyd.cli.output import print_json, print_properties, require_terminal, say
+from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.errors import DeniedError, DeviceError, InvalidError
 from vastskyd.model.times import shown_time
 
@@ -57,6 +58,7 @@ def backup(target: str, keep: int | None, config: Path | None, as_json: bool) ->
     """
     from vastskyd.node.backup import collect, write  # noqa: PLC0415 - slow to load
 
+    refuse_in_simulation("cluster backup", "state directory")
     _require_root()
     is_directory = Path(target).is_dir()
     if keep and not is_directory:
@@ -126,6 +128,7 @@ def restore(file: str, dry_run: bool, config: Path | None, yes: bool, as_json: b
     """
     from vastskyd.node import backup as backups  # noqa: PLC0415 - slow to load
 
+    refuse_in_simulation("cluster restore", "state directory")
     _require_root()
     found = _read(file)
     view = found.view(file)

@@ -8,6 +8,7 @@ import click
 from vastskyd.cli.completion import setting_keys
 from vastskyd.cli.options import json_option
 from vastskyd.cli.other_words import group
+from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.cli.table import Column, print_table
 from vastskyd.cli.watch import print_answer
 from vastskyd.model.errors import InvalidError, NotFoundError
@@ -40,6 +41,8 @@ def show(keys: tuple[str, ...], file: Path | None, as_json: bool) -> None:
 
     With --json: ConfigView.
     """
+    if file is None:
+        refuse_in_simulation("config show", "configuration")
     print_answer(lambda: _view(file, keys), _show, as_json=as_json)
 
 

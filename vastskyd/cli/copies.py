@@ -10,6 +10,7 @@ from vastskyd.cli.completion import snapshots_of_argument
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import json_option, not_empty, yes_option
 from vastskyd.cli.output import print_json, say
+from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.cli.volume_args import name_argument, snapshot_argument, split_name
 from vastskyd.model.units import format_size
 
@@ -38,6 +39,7 @@ def export(name: str, file: str, since: str, as_json: bool) -> None:
 
     With --json: VolumeCopy.
     """
+    refuse_in_simulation("volume export", "block devices")
     if file == "-" and as_json:
         raise click.UsageError("--json cannot be combined with -")
     if file == "-" and sys.stdout.isatty():
@@ -78,6 +80,7 @@ def import_(name: str, file: str, no_snapshot: bool, yes: bool, as_json: bool) -
 
     With --json: VolumeCopy.
     """
+    refuse_in_simulation("volume import", "block devices")
     if file == "-" and sys.stdin.isatty():
         raise click.UsageError("the copy cannot be typed: name a FILE, or use a pipe")
     from vastskyd.cli.import_copy import read_copy, source  # noqa: PLC0415

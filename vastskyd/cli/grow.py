@@ -15,6 +15,7 @@ from vastskyd.cli.options import (
     size_bytes,
 )
 from vastskyd.cli.output import say
+from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model import requests
 
 
@@ -64,6 +65,7 @@ def grow(
     if with_fs:
         from vastskyd.cli import file_system  # noqa: PLC0415 - few need it, and it takes time
 
+        refuse_in_simulation("volume grow --fs", "file systems")
         mounted = file_system.mounted_at(name)
     if asked_bytes:
         with connect() as client:

@@ -10,6 +10,7 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_settings
 from vastskyd.cli.local_attach import ask_volume
 from vastskyd.cli.options import RequestOptions, change_options, json_option, not_empty
+from vastskyd.cli.simulation import is_simulated
 from vastskyd.model import requests
 from vastskyd.model.device_names import volume_device
 
@@ -35,7 +36,7 @@ def rename(name: str, new: str, options: RequestOptions, as_json: bool) -> None:
     With --json: VolumeView.
     """
     request = options.apply(requests.RenameVolume(volume=name, name=new))
-    was_here = os.path.exists(volume_device(name))
+    was_here = not is_simulated() and os.path.exists(volume_device(name))
     with connect() as client:
         change_settings(
             client, {"name": request}, f"volume {name} is called {new} now", as_json=as_json,

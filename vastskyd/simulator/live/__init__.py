@@ -1,0 +1,1 @@
+"""Runs the simulated cluster in real time, for vastskyctl and the Cockpit page."""

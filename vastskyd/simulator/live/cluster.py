@@ -1,0 +1,124 @@
+"""A simulated cluster whose hosts show the real time of day."""
+
+import asyncio
+import dataclasses
+import random
+import time
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+from vastskyd.manager.state.context import Policy
+from vastskyd.model import requests, views
+from vastskyd.model.errors import FailedError, UnreachableError
+from vastskyd.model.jobs import JobState
+from vastskyd.model.record import Record
+from vastskyd.model.records import FailureDomain, Role
+from vastskyd.model.units import GIB
+from vastskyd.node.cluster_node import ClusterNode, Tuning
+from vastskyd.simulator.cluster import DaemonCluster, Shape
+from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
+from vastskyd.simulator.loop import EPOCH_S, SimClock
+from vastskyd.simulator.world import DaemonPorts, World
+
+T = TypeVar("T")
+R = TypeVar("R", bound=Record)
+
+ALL_ROLES = (Role.MANAGER, Role.STORAGE, Role.HEAD)
+THREE_HOSTS: Shape = {
+    "host1": (ALL_ROLES, 2),
+    "host2": ((Role.STORAGE, Role.HEAD), 2),
+    "host3": ((Role.STORAGE, Role.HEAD), 2),
+}
+DISK_BYTES = 128 * GIB
+POLICY = Policy(rebuild_delay_s=30.0)
+_TUNING = Tuning(leg_timeout_s=3.0, smart_interval_s=10.0)
+_START_TIMEOUT_S = 60.0
+_POLL_S = 0.02
+
+
+class _FastDisks(FakeDisks):
+    """Wipes a range in one step instead of grain by grain, since volumes have realistic sizes."""
+
+    async def _wipe(self, block: DiskBlock, first: int, count: int) -> None:
+        media = block.media
+        await self._clear(block, first)
+        for grain in range(first, first + count):
+            if grain in media.data or grain in media.meta:
+                media.clear(grain)
+        media.flush()
+
+
+class LiveCluster(DaemonCluster):
+    """`changed` is called when a host's local view may have changed. `pulled` maps the serial
+    numbers of unplugged disks to their host and medium."""
+
+    def __init__(
+        self, shape: Shape, name: str, copies_apart: FailureDomain, changed: Callable[[], None]
+    ) -> None:
+        world = World(seed=1, restart_s=1.0)
+        world.tracing = False
+        world.slow_commits = 0.0
+        self.changed = changed
+        self.pulled: dict[str, tuple[str, FakeMedia]] = {}
+        super().__init__(
+            world, shape, policy=POLICY, tuning=_TUNING, disk_bytes=DISK_BYTES, name=name,
+            copies_apart=copies_apart,
+        )  # fmt: skip
+
+    def member(self, ports: DaemonPorts) -> ClusterNode:
+        loop = asyncio.get_running_loop()
+        rng = random.Random(ports.clock.new_token(16))
+        clock = SimClock(rng, lambda: time.time() - EPOCH_S - loop.time())
+        disks = _FastDisks(self.world.hosts[ports.node].kernel, ports.peers.door)
+        member = super().member(dataclasses.replace(ports, clock=clock, disks=disks))
+        member.tell(self.changed)
+        return member
+
+    @property
+    def local_host(self) -> str:
+        """The host that clients talk to: the first one that has power."""
+        powered = (name for name, host in self.world.hosts.items() if host.powered)
+        return next(powered, self.manager)
+
+    async def in_daemon(self, call: Callable[[ClusterNode], Coroutine[Any, Any, T]]) -> T:
+        """Runs `call` as a task of the local host's daemon, so that it dies with the daemon."""
+        name = self.local_host
+        if name in self.world.daemons and name in self.members:
+            task: asyncio.Task[T] = self.world.daemons[name].door.spawn(call(self.members[name]))
+            try:
+                await asyncio.wait((task,))
+            finally:
+                task.cancel()
+            if not task.cancelled():
+                return task.result()
+        off = not self.world.hosts[name].powered
+        raise UnreachableError(f"{name} is down", hint=f"`sim poweron {name}`" if off else "")
+
+    async def ask(self, request: Record, answer_type: type[R]) -> R:
+        answer = await self.in_daemon(lambda member: member.ask(request))
+        assert isinstance(answer, answer_type)
+        return answer
+
+    async def run_job(self, request: Record) -> None:
+        """Waits for the job that the request starts. Raises FailedError if it fails."""
+        job = (await self.ask(request, requests.JobStarted)).job
+        while job.state is JobState.RUNNING:
+            (job,) = (await self.ask(requests.ShowJob(job=job.id, wait_s=5.0), views.JobList)).jobs
+        if job.state is not JobState.DONE:
+            raise FailedError(job.message, hint=job.hint)
+
+    async def wait_for_disks(self) -> tuple[views.DiskView, ...]:
+        """Returns the disks once all hosts have reported theirs."""
+        count = sum(len(host.media) for host in self.world.hosts.values())
+        disks: tuple[views.DiskView, ...] = ()
+        async with asyncio.timeout(_START_TIMEOUT_S):
+            while len(disks) < count:
+                await asyncio.sleep(_POLL_S)
+                disks = (await self.ask(requests.ListDisks(), views.DiskList)).disks
+        return disks
+
+    async def enrol_all(self) -> None:
+        disks = await self.wait_for_disks()
+        await asyncio.gather(
+            *(self.run_job(requests.EnrolDisk(node=disk.node, path=disk.path)) for disk in disks)
+        )

@@ -1,0 +1,128 @@
+"""Runs a simulated cluster in its own thread, as the backend of the D-Bus service."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Coroutine, Iterator
+from typing import Any, Self, TypeVar
+
+from vastskyd import __version__
+from vastskyd.model import requests, views
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.record import Record
+from vastskyd.model.records import FailureDomain
+from vastskyd.simulator.cluster import CLUSTER, Shape
+from vastskyd.simulator.faults import DaemonCrash
+from vastskyd.simulator.live.cluster import ALL_ROLES, THREE_HOSTS, LiveCluster
+from vastskyd.simulator.live.loop import PacedLoop, in_thread
+
+T = TypeVar("T")
+
+_ADDRESSES = ("10.0.0.1", "10.0.1.1")  # of a world's first host
+_CALL_TIMEOUT_S = 120.0
+
+
+class SimulatedHost:
+    """Implements dbus.backend.Cluster. With `founded`, the cluster exists from the start and its
+    disks are enrolled; otherwise `init` creates it."""
+
+    def __init__(
+        self, shape: Shape = THREE_HOSTS, *, founded: bool = True, speed: float = 1.0
+    ) -> None:
+        self._shape = shape
+        self._founded = founded
+        self._cluster: LiveCluster | None = None
+        self._loop = PacedLoop(speed)
+        self._view_changed = asyncio.Event()
+        self._view = views.LocalView(
+            version=__version__, node="", cluster_name="", roles=(), connected=False
+        )
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[Self]:
+        with in_thread(self._loop, "simulated cluster"):
+            if self._founded:
+                self._call(self._init(requests.InitCluster(name="demo")))
+                self.do(LiveCluster.enrol_all)
+            yield self
+
+    def do(self, action: Callable[[LiveCluster], Any]) -> Any:
+        """Runs a function or coroutine function in the cluster's thread and returns its result."""
+        return self._call(self._apply(action))
+
+    def _call(self, coro: Coroutine[Any, Any, T]) -> T:
+        return asyncio.run_coroutine_threadsafe(coro, self._loop).result(_CALL_TIMEOUT_S)
+
+    # --- in the cluster's thread -----------------------------------------------------------------
+
+    async def _apply(self, action: Callable[[LiveCluster], Any]) -> Any:
+        if self._cluster is None:
+            raise ConflictError(
+                "this host belongs to no cluster", hint="`vastskyctl cluster init` creates one"
+            )
+        result = action(self._cluster)
+        return await result if asyncio.iscoroutine(result) else result
+
+    async def _init(self, request: requests.InitCluster) -> views.Initialised:
+        if self._cluster is not None:
+            raise ConflictError(f"this host is already a node of {self._cluster.name}")
+        if not request.dry_run:
+            apart = FailureDomain.DISK if request.single else FailureDomain.HOST
+            self._cluster = LiveCluster(self._shape, request.name, apart, self._refresh_view)
+            await self._cluster.wait_for_disks()
+        return views.Initialised(
+            cluster=CLUSTER,
+            cluster_name=request.name,
+            node=NodeId(next(iter(self._shape))),
+            roles=ALL_ROLES,
+            addresses=_ADDRESSES,
+        )
+
+    def _refresh_view(self) -> None:
+        assert self._cluster is not None
+        member = self._cluster.members[self._cluster.local_host]
+        with contextlib.suppress(DaemonCrash):  # the last view stays until the daemon is back
+            view = views.LocalView(
+                version=__version__,
+                node=member.identity.node,
+                cluster_name=self._cluster.name,
+                roles=member.identity.roles,
+                connected=member.connected,
+                volumes=member.local_volumes(),
+                disks=member.local_disks(),
+            )
+            if view != self._view:
+                self._view = view
+                self._view_changed.set()
+
+    async def _wait_for_change(self) -> None:
+        await self._view_changed.wait()
+        self._view_changed.clear()
+
+    # --- in the D-Bus service's thread -----------------------------------------------------------
+
+    async def _forward(self, coro: Coroutine[Any, Any, T]) -> T:
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coro, self._loop))
+
+    async def apply(self, action: Callable[[LiveCluster], Any]) -> Any:
+        """Like `do`, for callers in another event loop."""
+        return await self._forward(self._apply(action))
+
+    async def ask(self, request: Record) -> Record:
+        answer: Record = await self.apply(lambda cluster: cluster.ask(request, Record))
+        return answer
+
+    async def init(self, request: requests.InitCluster) -> views.Initialised:
+        return await self._forward(self._init(request))
+
+    async def join(self, request: requests.JoinCluster) -> views.Initialised:
+        raise ConflictError("a simulated host cannot join another cluster")
+
+    async def list_changes(self, request: requests.ListChanges) -> views.ChangeList:
+        raise ConflictError("simulated volumes hold no data, so there are no changes to list")
+
+    def local(self) -> views.LocalView:
+        return self._view
+
+    async def changed(self) -> None:
+        await self._forward(self._wait_for_change())
