@@ -81,7 +81,6 @@ def _all(cases: Iterator[tuple[int, str, float]], jobs: int) -> Iterator[Outcome
 
 def _run(seed: int, mode: str, hours: float, trace: list[str] | None = None) -> Outcome:
     logging.disable(logging.CRITICAL)
-    gc.set_threshold(100_000, 50, 50)  # a run's garbage goes with it
     accidents: Counter[str] = Counter()
     error = ""
     try:

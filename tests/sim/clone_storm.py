@@ -103,6 +103,7 @@ def run(seed: int, trace: list[str] | None = None) -> None:
 
     async def main() -> None:
         storm = CloneStorm(seed)
+        storm.world.tracing = trace is not None
         try:
             await storm.run()
         finally:

@@ -190,6 +190,7 @@ def test_writes_where_a_difference_is_looked_for_are_none() -> None:
     async def main() -> None:
         cluster = await attached()
         flip(cluster, 0, 1, 12 * MIB)
+        cluster.world.tracing = True
         known = len(cluster.world.trace)
         writers = [cluster.spawn(_rewrite(cluster, grain)) for grain in range(12)]
         assert (await scrub(cluster)).message == (
@@ -232,6 +233,7 @@ def test_refusals() -> None:
 
 async def begun(cluster: SimCluster, what: str) -> Job:
     """A scrub that has passed this point of a port."""
+    cluster.world.tracing = True
     known = len(cluster.world.trace)
     job = await cluster.start_job(requests.ScrubVolume(volume="v"))
     await cluster.until(
@@ -313,6 +315,7 @@ def test_the_manager_is_restarted_in_the_middle() -> None:
         policy = replace(POLICY, sync_rate_max_kib_s=1000)
         cluster = await attached(policy=policy, head="h2")
         flip(cluster, 2, 0, 5)
+        cluster.world.tracing = True
         known = len(cluster.world.trace)
         job = await begun(cluster, "h2 md.check_status.done")
         for _ in range(4):

@@ -163,6 +163,7 @@ def trace(seed: int) -> str:
 
     async def main() -> str:
         world = World(seed, restart_s=0.5, reboot_s=10.0)
+        world.tracing = True
         chatting(world)
         stack = Stack(world, 3)
         await stack.create()

@@ -137,13 +137,14 @@ class _WatchedPort:
     def __getattr__(self, name: str) -> Any:
         member = getattr(self._port, name)
         if not callable(member):  # a port of its own, as Kernel.dm is
-            return _WatchedPort(member, self._alive)
+            watched = self.__dict__[name] = _WatchedPort(member, self._alive)
+            return watched
         if not inspect.iscoroutinefunction(member):
             return member
 
         async def call(*args: object, **options: object) -> object:
             try:
-                return await member(*args, **options)
+                return await getattr(self._port, name)(*args, **options)
             finally:
                 self._alive()
 

@@ -115,7 +115,7 @@ class Door:
 
     def spawn(self, coro: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         """A task that belongs to the daemon and ends with it."""
-        return self.context.copy().run(asyncio.get_running_loop().create_task, coro)
+        return self.context.copy().run(self._loop.create_task, coro)
 
     def point_now(self, point: str) -> Fault | None:
         """A point of a method that cannot wait; a delay is answered, not awaited."""

@@ -7,6 +7,7 @@ run depends only on its seed.
 import asyncio
 import contextlib
 import contextvars
+import gc
 import heapq
 import random
 from collections import deque
@@ -26,6 +27,8 @@ BUSY_ITERATIONS_MAX = 200_000
 # So many timers that were cancelled are left lying.
 CANCELLED_MOST = 100
 UNSEEN_MOST = 5
+# Nearly all objects of a run are freed by reference counting or live until its end.
+GC_THRESHOLD = 100_000
 VIRTUAL_TIME_MAX_S = 30 * 24 * 3600.0
 
 # The host that a task runs on; the tests' own have none.
@@ -90,7 +93,10 @@ class _Timer(_Handle, asyncio.TimerHandle):
         args: tuple[Any, ...],
         context: contextvars.Context | None,
     ) -> None:
-        _Handle.__init__(self, callback, args, context)
+        self._callback = callback
+        self._args = args
+        self._context = contextvars.copy_context() if context is None else context
+        self._cancelled = False
         self._loop = loop
         self._when = when_s
         self._scheduled = True
@@ -155,7 +161,7 @@ class SimLoop(asyncio.BaseEventLoop):
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.TimerHandle:
-        return self.call_at(self._now_s + delay, callback, *args, context=context)
+        return self._schedule(_Timer(self, self._now_s + delay, callback, args, context))
 
     def call_at(
         self,
@@ -164,9 +170,11 @@ class SimLoop(asyncio.BaseEventLoop):
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.TimerHandle:
-        timer = _Timer(self, when, callback, args, context)
+        return self._schedule(_Timer(self, when, callback, args, context))
+
+    def _schedule(self, timer: _Timer) -> _Timer:
         self._timer_number += 1
-        heapq.heappush(self._timers, (when, self._timer_number, timer))
+        heapq.heappush(self._timers, (timer._when, self._timer_number, timer))
         return timer
 
     def timer_cancelled(self) -> None:
@@ -175,7 +183,7 @@ class SimLoop(asyncio.BaseEventLoop):
         if self._timers_cancelled > CANCELLED_MOST and self._timers_cancelled * 2 > len(
             self._timers
         ):
-            self._timers[:] = [entry for entry in self._timers if not entry[2].cancelled()]
+            self._timers[:] = [entry for entry in self._timers if not entry[2]._cancelled]
             heapq.heapify(self._timers)
             self._timers_cancelled = 0
 
@@ -266,12 +274,16 @@ def run(coro: Coroutine[Any, Any, T], limit_s: float = VIRTUAL_TIME_MAX_S) -> T:
     """Runs the coroutine to its end in virtual time. The seed belongs to the World that it
     makes."""
     loop = SimLoop(limit_s)
+    thresholds = gc.get_threshold()
+    gc.set_threshold(GC_THRESHOLD)
     try:
         result = loop.run_until_complete(coro)
+        gc.collect(0)  # a failed task in a reference cycle is reported only when it is freed
         if loop.unseen:
             raise UnseenError("; ".join(loop.unseen))
         return result
     finally:
+        gc.set_threshold(*thresholds)
         _end_tasks(loop)
         loop.close()
 
@@ -295,6 +307,13 @@ def _end_tasks(loop: SimLoop) -> None:
     if left:
         with contextlib.suppress(DeadlockError, LivelockError):
             loop.run_until_complete(asyncio.wait(left, timeout=1.0))
+
+
+def delay(loop: asyncio.AbstractEventLoop, duration_s: float) -> asyncio.Future[bool]:
+    """A cheaper asyncio.sleep for the I/O path. Its timer expires even if it is cancelled."""
+    future: asyncio.Future[bool] = asyncio.Future(loop=loop)
+    loop.call_later(duration_s, _expire, future)
+    return future
 
 
 class Signal:

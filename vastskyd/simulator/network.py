@@ -24,6 +24,8 @@ class FakeNetwork:
         return next((h for h in self.hosts.values() if address in h.addresses), None)
 
     def data_ok(self, a: str, b: str, network: int) -> bool:
+        if not (self._data or self.frozen):
+            return True
         return (*_pair(a, b), network) not in self._data and not self._hang(a, b)
 
     def control_ok(self, a: str, b: str) -> bool:

@@ -8,7 +8,6 @@ checked against the types in model.peer_requests.
 import asyncio
 import random
 from collections.abc import Callable
-from dataclasses import dataclass
 
 import msgspec
 
@@ -32,8 +31,7 @@ MESSAGE_DELAY_S = (0.0005, 0.01)
 CONNECT_DELAY_S = (0.02, 0.5)
 
 
-@dataclass(frozen=True)
-class _Message:
+class _Message(msgspec.Struct, frozen=True):
     """A message between daemons. Without a `method` it is an answer. `error` has its code, message
     and hint."""
 

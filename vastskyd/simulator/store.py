@@ -41,7 +41,7 @@ class MemoryStore:
         self.commit(puts, ())
 
     def load(self) -> dict[str, dict[str, bytes]]:
-        return copy.deepcopy({kind: keys for kind, keys in self.records.items() if keys})
+        return {kind: dict(keys) for kind, keys in self.records.items() if keys}
 
     def rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
         for each, keys in sorted(self.load().items()):

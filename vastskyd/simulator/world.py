@@ -201,8 +201,8 @@ class World:
         self.shared = SharedMembers(self.network, self.spawn)
         self.generations: dict[str, int] = {}
         self.slow_commits = 0.01
-        self.tracing = True
-        self.trace: list[str] = []
+        self.tracing = False
+        self._trace: list[str] = []
         self.failures: list[str] = []
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._lives = 0
@@ -217,9 +217,15 @@ class World:
     def now_s(self) -> float:
         return asyncio.get_running_loop().time()
 
+    @property
+    def trace(self) -> list[str]:
+        if not self.tracing:
+            raise RuntimeError("no trace is recorded: set World.tracing first")
+        return self._trace
+
     def log(self, text: str) -> None:
         if self.tracing:
-            self.trace.append(f"{self.now_s():.6f} {text}")
+            self._trace.append(f"{self.now_s():.6f} {text}")
 
     def spawn(self, coro: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         """A task of the world's own, which no daemon's death ends."""

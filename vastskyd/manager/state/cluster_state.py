@@ -229,7 +229,7 @@ Change = tuple[Record | None, Record | None]
 # The records on which the desired states of nodes depend.
 _TOUCHED = (Cluster, Node, Disk, Extent, Volume, Candidate, Retired)
 
-_TABLES = tuple(table.name for table in fields(ClusterState))
+_TABLES_OF = attrgetter(*(table.name for table in fields(ClusterState)))
 _LARGE = frozenset({"extents", "volumes"})
 
 
@@ -242,7 +242,7 @@ class Transaction(ClusterState):
     """
 
     def __init__(self, base: ClusterState) -> None:
-        super().__init__(*(getattr(base, table) for table in _TABLES))
+        super().__init__(*_TABLES_OF(base))
         self.indexes = base.indexes
         self._copied: set[str] = set()
         self._changes: dict[tuple[str, str], Record | None] = {}

@@ -215,8 +215,7 @@ class PendingVolumes:
         if self.news.everything:
             return list(records.volumes.values())
         pending = self._restless | self.news.volumes | others
-        found = (records.volumes.get(volume) for volume in pending)
-        return [volume for volume in found if volume is not None]
+        return [volume for volume in map(records.volumes.get, pending) if volume is not None]
 
     def follow(self, records: Transaction) -> None:
         """Adds the volumes whose records, or disks, the transaction has changed."""

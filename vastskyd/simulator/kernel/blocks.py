@@ -6,7 +6,7 @@ are values in grains as well, so they take the same way and time.
 
 import asyncio
 import random
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Any, TypeVar
@@ -18,7 +18,7 @@ from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.simulator.kernel.contents import Contents
-from vastskyd.simulator.loop import Signal, context_of
+from vastskyd.simulator.loop import Signal, context_of, delay
 
 T = TypeVar("T")
 
@@ -136,6 +136,7 @@ class KernelState:
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._late: dict[asyncio.Task[Any], tuple[str, str]] = {}
         self._context = context_of(host)
+        self.loop = asyncio.get_running_loop()
 
     def notify(self, *, disks: bool = False) -> None:
         """Tells of a change: of this host's disks, or of devices that vastskyd makes."""
@@ -163,7 +164,7 @@ class KernelState:
         if self.dead:
             coro.close()
             raise asyncio.CancelledError
-        task = asyncio.get_running_loop().create_task(coro, context=self._context)
+        task = asyncio.Task(coro, loop=self.loop, context=self._context)
         self._tasks[task] = None
         task.add_done_callback(self._ended)
         return task
@@ -205,8 +206,8 @@ class KernelState:
         except IoError as error:
             raise DeviceError(f"{self.host}: {what}: {error}") from error
 
-    async def latency(self) -> None:
-        await asyncio.sleep(self.rng.uniform(0.0002, 0.002))
+    def latency(self) -> Awaitable[object]:
+        return delay(self.loop, self.rng.uniform(0.0002, 0.002))
 
     async def rcu_grace(self) -> None:
         """What md waits for at each member that it takes in or lets go of."""

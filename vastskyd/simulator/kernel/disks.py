@@ -27,10 +27,12 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
 )
 from vastskyd.simulator.kernel.write_cache import WriteCache
+from vastskyd.simulator.loop import delay
 
 SLOT_WRITE_S = 0.004
 WIPE_S_PER_GRAIN = 0.001
 WIPE_GRAINS_AT_ONCE = 64
+_BLANK_SLOT = bytes(SLOT_BYTES)
 
 
 WELL = SmartReading(
@@ -90,6 +92,8 @@ class FakeMedia:
     unseen: bool = False
 
     def _is_bad(self, bio: Bio) -> bool:
+        if not (self.bad or self.unreadable or self.unwritable):
+            return False
         reads = bio.op in (Op.READ, Op.READ_META)
         at_this = self.unreadable if reads else self.unwritable
         if not reads and bio.grain not in self.unwritable:
@@ -211,6 +215,10 @@ def store_slot(media: FakeMedia, slot: int, content: bytes) -> None:
     media.slots[slot] = content + media.slots[slot][len(content) :]
 
 
+def _padded(content: bytes) -> bytes:
+    return content.ljust(SLOT_BYTES, b"\0") if content else _BLANK_SLOT
+
+
 def _look(block: DiskBlock) -> tuple[bool, str]:
     """(member, found): what uses the disk goes before what is written on it, which is then not
     looked at."""
@@ -282,7 +290,7 @@ class FakeDisks:
                 block.took_s += block.media.slow_s
             self._usable(block.path)
             block.media.done += 1
-            return SlotBytes(tuple(each.ljust(SLOT_BYTES, b"\0") for each in block.media.slots))
+            return SlotBytes(tuple(map(_padded, block.media.slots)))
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         async with self._door.step("disks.write_slot"):
@@ -346,7 +354,7 @@ class FakeDisks:
             block.media.flush()
 
     async def _clear(self, block: DiskBlock, grain: int) -> None:
-        await asyncio.sleep(WIPE_S_PER_GRAIN + block.media.slow_s / WIPE_GRAINS_AT_ONCE)
+        await delay(self._kernel.loop, WIPE_S_PER_GRAIN + block.media.slow_s / WIPE_GRAINS_AT_ONCE)
         if block.pulled:
             raise IoError("the disk was pulled")
         block.media.clear(grain)

@@ -191,7 +191,7 @@ class DmBlock(Block):
             table = self.table
             if isinstance(table, ErrorTable):
                 raise IoError(f"{self.dm_name}: error table")
-            if isinstance(table, LinearTable | FakeMirror | FakePool | ThinTable):
+            if not isinstance(table, MultipathTable):
                 try:
                     return await self._sent(table, bio)
                 except HeldError:

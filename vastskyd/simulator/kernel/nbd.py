@@ -75,11 +75,11 @@ class NbdBlock(Block):
     async def submit(self, bio: Bio) -> object:
         if not self.alive:
             raise IoError(f"{self.name}: not connected")
-        deadline_s = asyncio.get_running_loop().time() + self._timeout_s
+        deadline_s = self.kernel.loop.time() + self._timeout_s
         try:
             return await self._carry(bio)
         except LinkLostError:
-            while self.connected and (left_s := deadline_s - asyncio.get_running_loop().time()) > 0:
+            while self.connected and (left_s := deadline_s - self.kernel.loop.time()) > 0:
                 await self._changed.wait_for(left_s)
             raise
 
