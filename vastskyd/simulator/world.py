@@ -208,7 +208,22 @@ class World:
         self._lives = 0
         self._connected: set[frozenset[str]] = set()
         self._factories: dict[str, Factory] = {}
-        asyncio.get_running_loop().set_task_factory(cast(Any, _new_task))
+        # The bound method keeps the world alive until the loop has cancelled its tasks.
+        asyncio.get_running_loop().set_task_factory(cast(Any, self._new_task))
+
+    def _new_task(
+        self, loop: asyncio.AbstractEventLoop, coro: Coroutine[Any, Any, Any], **options: Any
+    ) -> asyncio.Task[Any]:
+        """A task made by a daemon's task is that daemon's."""
+        task = asyncio.Task(coro, loop=loop, **options)
+        context: contextvars.Context = options.get("context") or contextvars.copy_context()
+        owner = context.get(_OWNER)
+        if owner is not None:
+            owner.tasks[task] = None
+            task.add_done_callback(owner.ended)
+            if owner.door.closed:
+                task.cancel()
+        return task
 
     def rng(self, purpose: str) -> random.Random:
         """A stream of its own for each purpose: one more draw in one does not shift another."""
@@ -458,18 +473,3 @@ class World:
 
 def _loop() -> SimLoop:
     return cast(SimLoop, asyncio.get_running_loop())
-
-
-def _new_task(
-    loop: asyncio.AbstractEventLoop, coro: Coroutine[Any, Any, Any], **options: Any
-) -> asyncio.Task[Any]:
-    """A task made by a daemon's task is that daemon's."""
-    task = asyncio.Task(coro, loop=loop, **options)
-    context: contextvars.Context = options.get("context") or contextvars.copy_context()
-    owner = context.get(_OWNER)
-    if owner is not None:
-        owner.tasks[task] = None
-        task.add_done_callback(owner.ended)
-        if owner.door.closed:
-            task.cancel()
-    return task

@@ -33,7 +33,8 @@ class Contents:
     def number(self, content: bytes) -> int:
         """Returns the number for a grain with this content, and zeros behind it."""
         word = content[:_WORD_BYTES]
-        if content == word * (GRAIN_BYTES // _WORD_BYTES) and word[0] < 0x80:
+        is_whole = len(content) == GRAIN_BYTES
+        if is_whole and content == word * (GRAIN_BYTES // _WORD_BYTES) and word[0] < 0x80:
             return int.from_bytes(word)
         short = content.rstrip(b"\0")
         number = self._numbers.setdefault(short, -len(self._mixed) - 1)

@@ -57,7 +57,7 @@ class PoolMap(msgspec.Struct):
 def read_map(content: bytes) -> PoolMap | None:
     """Returns None if there is no map, but zeros. Raises IoError if there is anything else."""
     length = int.from_bytes(content[:_LENGTH_BYTES])
-    if not content.strip(b"\0"):
+    if not length and content == bytes(len(content)):
         return None
     try:
         return msgspec.msgpack.decode(content[_LENGTH_BYTES:][:length], type=PoolMap)
