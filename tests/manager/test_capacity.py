@@ -1,7 +1,7 @@
 """Tests the messages for volumes that do not fit, and the largest size that does."""
 
+import cProfile
 import re
-import time
 
 import pytest
 from hypothesis import given
@@ -189,7 +189,7 @@ def test_among_a_thousand_disks_an_answer_comes_soon(nodes: int, pieces: int) ->
         length = (20 * GIB // pieces - number * MIB // pieces) // MIB * MIB
         free = [(start * 30 * GIB, start * 30 * GIB + length) for start in range(pieces)]
         there.append(FreeSpace(Location(DiskId(str(number)), NodeId(str(number % nodes))), free))
-    began_s = time.process_time()
-    said = refused(12 * TIB, 3, there)
+    with cProfile.Profile() as profile:
+        said = refused(12 * TIB, 3, there)
     assert "the largest that fits now is" in said
-    assert time.process_time() - began_s < 5
+    assert sum(entry.callcount for entry in profile.getstats()) < 5000 * len(there)

@@ -1,14 +1,12 @@
 """What the manager does after a small event does not grow with the cluster."""
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from types import FrameType
-from typing import Any
 
 import pytest
 
+from tests.instructions import Instructions
 from tools.bench.scale import COPIES, DISKS, LENGTH_BYTES, Bench, fill, report_of, with_news
 from vastskyd.manager.state import pending_volumes
 from vastskyd.manager.state.context import Policy
@@ -18,25 +16,6 @@ from vastskyd.store.sqlite import SqliteStore
 
 SMALL, FACTOR = 8, 8
 """Nodes of the smaller cluster, and how many times as large the other one is."""
-
-
-async def steps(act: Callable[[], Awaitable[object]]) -> int:
-    """Counts the Python instructions that are carried out. Unlike the time that they take, the
-    number depends on nothing else."""
-    count = 0
-
-    def trace(frame: FrameType, event: str, _: object) -> Any:
-        nonlocal count
-        frame.f_trace_lines, frame.f_trace_opcodes = False, True
-        count += event == "opcode"
-        return trace
-
-    sys.settrace(trace)
-    try:
-        await act()
-    finally:
-        sys.settrace(None)
-    return count
 
 
 async def news(bench: Bench) -> None:
@@ -90,7 +69,9 @@ def test_a_large_cluster_is_little_more_work_than_a_small_one(
         await create(bench, "first")  # free space is looked at once, and then remembered
         await bench.settle()
         try:
-            return await steps(lambda: act(bench))
+            with Instructions() as executed:
+                await act(bench)
+            return executed.count
         finally:
             store.close()
 

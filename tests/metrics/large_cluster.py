@@ -9,7 +9,7 @@ import logging
 import sys
 import time
 from collections import Counter
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -20,7 +20,6 @@ from vastskyd.manager.derived.metrics import cluster_metrics
 from vastskyd.metrics.collector import Collector
 from vastskyd.metrics.pace import paced
 from vastskyd.metrics.service import Families
-from vastskyd.model.metrics import Family
 from vastskyd.store.sqlite import SqliteStore
 
 SCRAPES = 5
@@ -36,16 +35,11 @@ class Cost:
     size_bytes: int
 
 
+def families_of(bench: Bench) -> Families:
+    return lambda: paced(cluster_metrics(bench.manager._context))
+
+
 async def scrape(bench: Bench) -> tuple[Scrape, list[Cost]]:
-    """What the manager serves, and what each scrape costs it."""
-
-    def families() -> AsyncGenerator[Family, None]:
-        return paced(cluster_metrics(bench.manager._context))
-
-    return await scraped(families)
-
-
-async def scraped(families: Families) -> tuple[Scrape, list[Cost]]:
     """What the last of some scrapes finds, and what each of them costs."""
     loop = asyncio.get_running_loop()
     assert isinstance(loop, MeasuredLoop)
@@ -53,7 +47,7 @@ async def scraped(families: Families) -> tuple[Scrape, list[Cost]]:
     for _ in range(SCRAPES):
         await asyncio.sleep(0)
         loop.longest_s, began_s = 0.0, time.process_time()
-        page = await Collector(families).collect(OPENMETRICS)
+        page = await Collector(families_of(bench)).collect(OPENMETRICS)
         await asyncio.sleep(0)
         costs.append(Cost(time.process_time() - began_s, loop.longest_s, len(page.content)))
     return parsed(page.content.decode()), costs

@@ -10,6 +10,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from tests.metrics.scraping import Labels, Scraper
+from tests.requirements import require_program
 from tests.sim.cluster import SimCluster
 from vastskyd.simulator.loop import EPOCH_S
 
@@ -79,7 +80,7 @@ def evaluate(series: list[dict[str, str]], expected: list[dict[str, object]]) ->
 def promtool(*arguments: str, text: str = "") -> None:
     """Fails with what promtool says."""
     done = subprocess.run(
-        ["promtool", *arguments],
+        [require_program("promtool", "prometheus"), *arguments],
         input=text,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

@@ -4,7 +4,6 @@ import asyncio
 import re
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from shutil import which
 
 import pytest
 
@@ -27,8 +26,6 @@ from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.disks import FAILING
 from vastskyd.simulator.loop import EPOCH_S
-
-pytestmark = pytest.mark.skipif(which("promtool") is None, reason="needs Debian's prometheus")
 
 Body = Callable[[SimCluster, Recording], Awaitable[None]]
 

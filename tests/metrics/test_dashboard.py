@@ -4,7 +4,6 @@ import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from shutil import which
 from typing import Any
 
 import pytest
@@ -29,7 +28,6 @@ def prometheus_query(query: str) -> str:
     return query
 
 
-@pytest.mark.skipif(which("promtool") is None, reason="needs Debian's prometheus")
 def test_prometheus_reads_each_query(tmp_path: Path) -> None:
     rules = [
         {"record": f"query:{number}", "expr": prometheus_query(query)}

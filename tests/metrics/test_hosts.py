@@ -1,9 +1,5 @@
 """What each host of a simulated cluster serves: all metrics that the manual lists, and no other."""
 
-from shutil import which
-
-import pytest
-
 from tests.metrics.catalogue import BY_HOST, METRICS
 from tests.metrics.recording import promtool
 from tests.metrics.scraping import Scrape, Scraper, get_text
@@ -76,7 +72,6 @@ def running(cluster: SimCluster) -> list[str]:
     return [job.id for job in cluster.state().jobs.values() if job.state == "running"]
 
 
-@pytest.mark.skipif(which("promtool") is None, reason="needs Debian's prometheus")
 def test_prometheus_own_lint_finds_nothing() -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, head="n1")

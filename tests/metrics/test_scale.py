@@ -9,9 +9,15 @@ from typing import Any
 
 import pytest
 
-from tests.metrics.large_cluster import by_health, leave, run, scrape, scraped
+from tests.instructions import Instructions
+from tests.metrics.large_cluster import by_health, families_of, leave, run
+from tests.metrics.scraping import OPENMETRICS, Scrape, parsed
 from tests.metrics.test_hosts import IO, of
+from tools.bench import scale
 from tools.bench.scale import Bench, MeasuredLoop
+from vastskyd.metrics import pace
+from vastskyd.metrics.collector import Collector
+from vastskyd.metrics.service import Families
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.metrics import SERIES_MAX
 from vastskyd.model.views import LocalVolume
@@ -19,9 +25,30 @@ from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.ports.block_counters import BlockCounters
 
 VOLUMES, NODES = 4000, 40
-# How much of a scrape's processor time may pass without anybody else being answered. In the best of
-# some scrapes: other processes, and Python's own search for garbage, add to single ones.
+# The share of a scrape's instructions that may run in one iteration of the event loop.
 HELD_MAX = 0.4
+INSTRUCTION_S = 20e-9
+
+
+async def scrape(families: Families) -> tuple[Scrape, float]:
+    """Returns the samples, and the largest share of the work between two iterations of the event
+    loop. Pacing and measurement both use a clock that advances with each instruction."""
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, MeasuredLoop)
+    executed = Instructions()
+
+    def now_s() -> float:
+        return executed.count * INSTRUCTION_S
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pace, "time", SimpleNamespace(monotonic=now_s))
+        patch.setattr(scale, "time", SimpleNamespace(process_time=now_s))
+        await asyncio.sleep(0)
+        loop.longest_s = 0.0
+        with executed:
+            page = await Collector(families).collect(OPENMETRICS)
+        await asyncio.sleep(0)
+    return parsed(page.content.decode()), loop.longest_s / now_s()
 
 
 def test_a_scrape_holds_up_nobody_and_shows_the_worst_first(
@@ -30,19 +57,19 @@ def test_a_scrape_holds_up_nobody_and_shows_the_worst_first(
     caplog.set_level(logging.CRITICAL)
 
     async def body(bench: Bench) -> None:
-        found, costs = await scrape(bench)
+        found, held = await scrape(families_of(bench))
         assert by_health(found, "vastsky_volumes")["redundant"] == VOLUMES
         assert by_health(found, "vastsky_volume_health") == {"redundant": SERIES_MAX}
-        assert min(cost.held_s / cost.cpu_s for cost in costs) < HELD_MAX
+        assert 0 < held < HELD_MAX
         await leave(bench, NODES // 2)
-        found, costs = await scrape(bench)
+        found, held = await scrape(families_of(bench))
         counts = by_health(found, "vastsky_volumes")
         assert sum(counts.values()) == VOLUMES
         assert VOLUMES - counts["redundant"] > SERIES_MAX
         shown = by_health(found, "vastsky_volume_health")
         assert sum(shown.values()) == SERIES_MAX
         assert shown["unavailable"] == min(SERIES_MAX, counts["unavailable"])
-        assert min(cost.held_s / cost.cpu_s for cost in costs) < HELD_MAX
+        assert 0 < held < HELD_MAX
         assert max(Counter(name for name, _ in found).values()) <= SERIES_MAX
 
     run(VOLUMES, NODES, body)
@@ -68,7 +95,7 @@ def test_a_head_with_many_volumes_is_not_held_up() -> None:
 
     source = MetricsSource(lambda: member, Statistics())
     with asyncio.Runner(loop_factory=MeasuredLoop) as runner:
-        found, costs = runner.run(scraped(source.families))
+        found, held = runner.run(scrape(source.families))
     assert len(of(found, "vastsky_volume_io_now")) == SERIES_MAX
     assert len(of(found, "vastsky_local_volume_state", state="stalled")) == 7
-    assert min(cost.held_s / cost.cpu_s for cost in costs) < HELD_MAX
+    assert 0 < held < HELD_MAX

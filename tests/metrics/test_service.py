@@ -63,14 +63,24 @@ async def test_the_missing_library_is_named_and_used_once_it_is_there(
 ) -> None:
     for name in [each for each in sys.modules if each.startswith("vastskyd.metrics.")]:
         if name != "vastskyd.metrics.service":
+            monkeypatch.delattr(name)  # or the package would keep the second import
             monkeypatch.delitem(sys.modules, name)
     monkeypatch.setattr(listener, "_AGAIN_S", 0.05)
     port = free_port()
     service = metrics_listener(odd_disk, Metrics(listen=("127.0.0.1",), port=port))
+    attempts: asyncio.Queue[None] = asyncio.Queue()
+    load = service._load
+
+    def counted() -> object:
+        attempts.put_nowait(None)
+        return load()
+
+    monkeypatch.setattr(service, "_load", counted)
     with monkeypatch.context() as without:
         without.setitem(sys.modules, "prometheus_client.core", None)
         running = asyncio.create_task(service.run())
-        await asyncio.sleep(0.5)
+        for _ in range(3):
+            await asyncio.wait_for(attempts.get(), 60)
         errors = [each.message for each in caplog.records if each.levelno == logging.ERROR]
         assert len(errors) == 1
         assert errors[0].endswith("install the Debian package python3-prometheus-client")
