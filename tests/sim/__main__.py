@@ -11,7 +11,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Iterator
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import dataclass, field
 from itertools import count, takewhile
 from multiprocessing import get_context
@@ -70,10 +70,7 @@ def _all(cases: Iterator[tuple[int, str, float]], jobs: int) -> Iterator[Outcome
     with ProcessPoolExecutor(jobs, mp_context=get_context("fork")) as pool:
         running = {pool.submit(_run, *case) for _, case in zip(range(jobs), cases, strict=False)}
         while running:
-            done = next((future for future in running if future.done()), None)
-            if done is None:
-                time.sleep(0.05)
-                continue
+            done = next(as_completed(running))
             running.remove(done)
             running |= {pool.submit(_run, *case) for _, case in zip(range(1), cases, strict=False)}
             yield done.result()

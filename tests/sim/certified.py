@@ -3,6 +3,7 @@ made it, and from when to when it counts."""
 
 import asyncio
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import Any
 
 import msgspec
@@ -47,6 +48,11 @@ def new_ca(number: int, now_s: float, key: str) -> CaCertificate:
     return CaCertificate(fingerprint=f"ca{number}", key=key, pem=f"ca{number}:{key}", life=life)
 
 
+@cache
+def _keys_of(trusted: tuple[str, ...]) -> frozenset[str]:
+    return frozenset(pem.partition(":")[2] for pem in trusted)
+
+
 @dataclass
 class HostFiles:
     """What outlives a host's daemons, and its power. `servers`: what its export servers read when
@@ -60,7 +66,7 @@ class HostFiles:
     @property
     def keys(self) -> frozenset[str]:
         """What is signed with one of these counts here."""
-        return frozenset(pem.partition(":")[2] for pem in self.trusted)
+        return _keys_of(self.trusted)
 
     def serve(self, head: NodeId) -> None:
         """An export server starts."""

@@ -17,11 +17,10 @@ def test_the_other_rules_go_on_and_status_says_so(monkeypatch: pytest.MonkeyPatc
 
     def odd(context: PlanningContext) -> None:
         for volume in list(context.records.volumes.values()):
-            context.records.delete(volume)  # half of what it does must not count
             if broken:
+                context.records.delete(volume)  # half of what it does must not count
                 failed.append(context.monotonic_s)
                 raise KeyError("of the rule's own")
-            context.records.put(volume)
 
     monkeypatch.setattr(reconcile, "_RULES", (odd, *reconcile._RULES))
 

@@ -7,6 +7,7 @@ import pytest
 
 from tests.sim.certified import CertifiedCluster
 from tests.sim.cluster import TOGETHER
+from tests.tiers import long_except
 from vastskyd.model import requests
 from vastskyd.model.certificates import CA_LIFE_S, NODE_LIFE_S
 from vastskyd.model.ids import NodeId
@@ -30,7 +31,7 @@ async def no_stranger(cluster: CertifiedCluster) -> None:
         await asyncio.sleep(0.01)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", long_except(range(6), 0))
 def test_the_ca_is_replaced_though_daemons_die_at_any_moment(seed: int) -> None:
     async def main() -> None:
         cluster = CertifiedCluster(seed, TOGETHER, stormy(seed))
@@ -65,7 +66,7 @@ def test_the_ca_is_replaced_though_daemons_die_at_any_moment(seed: int) -> None:
     loop.run(main(), LIMIT_S)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", long_except(range(3), 0))
 def test_thirty_years_pass_and_all_hosts_still_know_each_other(seed: int) -> None:
     async def main() -> None:
         cluster = CertifiedCluster(seed, TOGETHER, stormy(seed))

@@ -8,6 +8,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.test_cluster import attached, simulate
 from tests.sim.test_recover import lose, recover
 from tests.sim.test_snapshots import make, stop_writing
+from tests.tiers import long_except
 from vastskyd.model import requests
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError, NotFoundError
 from vastskyd.model.ids import NodeId
@@ -48,7 +49,7 @@ async def at_the_end(cluster: SimCluster, **heads: str) -> None:
     await cluster.nothing_left()
 
 
-@pytest.mark.parametrize("copies", [1, 2])
+@pytest.mark.parametrize("copies", long_except([1, 2], 2))
 @pytest.mark.parametrize("head", [HEAD, OTHER])
 def test_a_clone_is_used_while_it_is_copied(head: str, copies: int) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -103,7 +104,7 @@ def test_a_clone_of_a_snapshot_has_what_that_has() -> None:
     simulate(body, lambda: made(72))
 
 
-@pytest.mark.parametrize("after_s", [0.3, 1, 2, 3, 5, 8, 12])
+@pytest.mark.parametrize("after_s", long_except([0.3, 1, 2, 3, 5, 8, 12], 2))
 @pytest.mark.parametrize("struck", [HEAD, OTHER])
 def test_either_head_may_lose_its_power(struck: str, after_s: float) -> None:
     """The clone goes on when its source is attached elsewhere, and the other way round."""
@@ -123,7 +124,7 @@ def test_either_head_may_lose_its_power(struck: str, after_s: float) -> None:
     simulate(body, lambda: made(73))
 
 
-@pytest.mark.parametrize("after_s", [1, 3, 6])
+@pytest.mark.parametrize("after_s", long_except([1, 3, 6], 3))
 def test_a_source_that_fails_over_takes_its_clones_along(after_s: float) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 2, HEAD)
@@ -137,7 +138,7 @@ def test_a_source_that_fails_over_takes_its_clones_along(after_s: float) -> None
     simulate(body, lambda: made(74))
 
 
-@pytest.mark.parametrize("after_s", [0.2, 0.7, 1.5, 3, 5])
+@pytest.mark.parametrize("after_s", long_except([0.2, 0.7, 1.5, 3, 5], 1.5))
 def test_killed_daemons_go_on_with_a_clone(after_s: float) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 2, HEAD)
@@ -151,7 +152,7 @@ def test_killed_daemons_go_on_with_a_clone(after_s: float) -> None:
     simulate(body, lambda: made(75))
 
 
-@pytest.mark.parametrize("head", [HEAD, OTHER])
+@pytest.mark.parametrize("head", long_except([HEAD, OTHER], OTHER))
 def test_a_clone_goes_on_when_its_export_server_ended(head: str) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 2, HEAD)
@@ -179,7 +180,7 @@ def test_a_source_may_be_detached_and_used_elsewhere() -> None:
     simulate(body, lambda: made(76))
 
 
-@pytest.mark.parametrize("head", [HEAD, OTHER])
+@pytest.mark.parametrize("head", long_except([HEAD, OTHER], OTHER))
 def test_a_clone_goes_on_after_the_records_were_lost(head: str) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 2, HEAD)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster, data_grain
+from tests.tiers import Select, long_except, sweep
 from vastskyd.model import requests, views
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
 from vastskyd.model.ids import NodeId
@@ -31,7 +32,7 @@ def simulate(
     loop.run(main(), LIMIT_S)
 
 
-@pytest.mark.parametrize("shape", [APART, TOGETHER], ids=["apart", "together"])
+@pytest.mark.parametrize("shape", long_except([APART, TOGETHER], APART), ids=["apart", "together"])
 @pytest.mark.parametrize("copies", [1, 2, 3])
 def test_from_disks_to_a_volume_and_back(shape: Shape, copies: int) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -53,7 +54,7 @@ def test_from_disks_to_a_volume_and_back(shape: Shape, copies: int) -> None:
     simulate(body, lambda: SimCluster(1, shape))
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", long_except(range(4), 0))
 def test_an_array_that_is_put_together_or_taken_apart_has_lost_nothing(seed: int) -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.create(copies=3)
@@ -68,15 +69,17 @@ def test_an_array_that_is_put_together_or_taken_apart_has_lost_nothing(seed: int
     simulate(body, lambda: SimCluster(seed))
 
 
-def writing(cluster: SimCluster, head: str, grains: int = 40) -> None:
-    task = cluster.spawn(cluster.checker.keep_writing(head, "v", grains, 0.2))
+def writing(cluster: SimCluster, head: str, grains: int = 40, pause_s: float = 0.2) -> None:
+    task = cluster.spawn(cluster.checker.keep_writing(head, "v", grains, pause_s))
     cluster.checker.tasks.append(task)
 
 
-async def attached(cluster: SimCluster, copies: int = 2, head: str = "h1") -> None:
+async def attached(
+    cluster: SimCluster, copies: int = 2, head: str = "h1", pause_s: float = 0.2
+) -> None:
     await cluster.create(copies=copies)
     await cluster.attach(head=head)
-    writing(cluster, head)
+    writing(cluster, head, pause_s=pause_s)
     await asyncio.sleep(2)
 
 
@@ -204,7 +207,7 @@ def _kinds(cluster: SimCluster) -> set[str]:
     return {event.kind for event in cluster.state().events.values()}
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", long_except(range(6), 0))
 def test_a_disk_pulled_under_writes_is_missing_and_not_failed(seed: int) -> None:
     """Its description is to be written just then, before anybody has seen that it is gone."""
 
@@ -271,7 +274,10 @@ def test_a_disk_that_fails_is_rebuilt_elsewhere_at_once() -> None:
 
 
 @pytest.mark.parametrize(
-    ("transport", "keeper"), [*((each, "s1") for each in Transport), (Transport.NBD, "n1")]
+    ("transport", "keeper"),
+    long_except(
+        [*((each, "s1") for each in Transport), (Transport.NBD, "n1")], (Transport.NBD, "s1")
+    ),
 )
 def test_a_bad_grain_costs_its_extent_only(transport: Transport, keeper: str) -> None:
     """Also on a disk of the head itself, where no path is to blame."""
@@ -297,7 +303,7 @@ def test_a_bad_grain_costs_its_extent_only(transport: Transport, keeper: str) ->
 
 
 @pytest.mark.parametrize("away_s", [0.7, 20.0])
-@pytest.mark.parametrize("head", ["h", "a"])
+@pytest.mark.parametrize("head", long_except(["h", "a"], "h"))
 def test_the_disk_of_the_last_leg_comes_back(head: str, away_s: float) -> None:
     """Pulled and plugged in again, with nothing left to go on with: writes wait, and go on. The
     leg is remote to the one head, and local to the other."""
@@ -643,7 +649,7 @@ def crash_places(
     return recorder.places(host, prefixes)
 
 
-@pytest.mark.parametrize("action", [create, attach, detach, delete])
+@pytest.mark.parametrize("action", long_except([create, attach, detach, delete], attach))
 @pytest.mark.parametrize(
     ("host", "prefixes"),
     [
@@ -654,9 +660,12 @@ def crash_places(
     ],
     ids=["manager", "head", "storage", "storage2"],
 )
-def test_a_crash_anywhere(action: Action, host: str, prefixes: tuple[str, ...]) -> None:
+@sweep
+def test_a_crash_anywhere(
+    select: Select, action: Action, host: str, prefixes: tuple[str, ...]
+) -> None:
     places = crash_places(action, host, prefixes)
-    for place in places:
+    for place in select(places):
         plan = ScriptedFaults({place: Fault(FaultKind.CRASH)})
         try:
             simulate(

@@ -7,6 +7,7 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.test_cluster import at_the_end, attached, simulate
 from tests.sim.test_returning_legs import host_of, segment
+from tests.tiers import long_except
 from vastskyd.model.errors import ConflictError
 from vastskyd.simulator.faults import Fault, FaultKind
 
@@ -26,9 +27,9 @@ class FirstCommits:
         return Fault(self.kind)
 
 
-@pytest.mark.parametrize("kind", [FaultKind.FAIL, FaultKind.ODD])
+@pytest.mark.parametrize("kind", long_except([FaultKind.FAIL, FaultKind.ODD], FaultKind.FAIL))
 @pytest.mark.parametrize("point", ["store.commit", "store.commit.done"])
-@pytest.mark.parametrize("times", [1, 3])
+@pytest.mark.parametrize("times", long_except([1, 3], 3))
 def test_a_commit_that_fails_ends_neither_the_manager_nor_what_it_does(
     kind: FaultKind, point: str, times: int
 ) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster
 from tests.sim.test_cluster import at_the_end, attached, simulate
+from tests.tiers import long_except
 from vastskyd.model import requests, views
 from vastskyd.model.errors import InvalidError, NoSpaceError
 from vastskyd.model.ids import JobId
@@ -41,9 +42,9 @@ def released(cluster: SimCluster) -> bool:
     return set(cluster.state().extents) == used
 
 
-@pytest.mark.parametrize("layout", LAYOUTS)
-@pytest.mark.parametrize("shape", [APART, TOGETHER], ids=["apart", "together"])
-@pytest.mark.parametrize(("before", "after"), STEPS)
+@pytest.mark.parametrize("layout", long_except(LAYOUTS, Layout.RAID1))
+@pytest.mark.parametrize("shape", long_except([APART, TOGETHER], APART), ids=["apart", "together"])
+@pytest.mark.parametrize(("before", "after"), long_except(STEPS, (2, 3), (2, 1)))
 def test_a_volume_in_use_gets_other_copies(
     before: int, after: int, shape: Shape, layout: Layout
 ) -> None:
@@ -67,8 +68,8 @@ def test_a_volume_in_use_gets_other_copies(
     simulate(body, lambda: made_of(layout, 21, shape))
 
 
-@pytest.mark.parametrize("layout", LAYOUTS)
-@pytest.mark.parametrize(("before", "after"), STEPS)
+@pytest.mark.parametrize("layout", long_except(LAYOUTS, Layout.MIRROR))
+@pytest.mark.parametrize(("before", "after"), long_except(STEPS, (3, 2), (1, 2)))
 def test_a_detached_volume_gets_other_copies(before: int, after: int, layout: Layout) -> None:
     async def body(cluster: SimCluster) -> None:
         await with_copies(cluster, before)

@@ -13,6 +13,7 @@ from tests.sim.cluster import (
     extents_on,
 )
 from tests.sim.test_cluster import attached, simulate
+from tests.tiers import long_except
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model import requests, views
 from vastskyd.model.errors import BusyError, ConflictError
@@ -142,7 +143,7 @@ def _legs_on(cluster: SimCluster, node: str) -> bool:
 
 
 @pytest.mark.parametrize("shape", [APART, TOGETHER], ids=["apart", "together"])
-@pytest.mark.parametrize("copies", [2, 3])
+@pytest.mark.parametrize("copies", long_except([2, 3], 2))
 def test_a_removed_host_that_lives_on_unseen_acknowledges_nothing_more(
     shape: Shape, copies: int
 ) -> None:

@@ -35,6 +35,7 @@ from tests.sim.put_away import (
 from tests.sim.test_cluster import SMALL, Recorder, legs_on, simulate
 from tests.sim.test_matrix import SPREAD, _is_ok, _says, media_of
 from tests.sim.test_recover import lose, recover
+from tests.tiers import Select, long_except, sweep
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.manager.rules.detached_repair import PATIENCE_S, REST_S
 from vastskyd.model import requests
@@ -49,12 +50,15 @@ from vastskyd.simulator.kernel.disks import FAILING, FakeMedia
 
 @pytest.mark.parametrize(
     ("shape", "copies_apart"),
-    [
+    long_except(
+        [
+            (APART, FailureDomain.HOST),
+            (TOGETHER, FailureDomain.HOST),
+            (SPREAD, FailureDomain.HOST),
+            (ALONE, FailureDomain.DISK),
+        ],
         (APART, FailureDomain.HOST),
-        (TOGETHER, FailureDomain.HOST),
-        (SPREAD, FailureDomain.HOST),
-        (ALONE, FailureDomain.DISK),
-    ],
+    ),
     ids=["apart", "together", "spread", "alone"],
 )
 def test_a_detached_volume_that_loses_a_disk_heals(
@@ -275,7 +279,7 @@ def test_the_only_head_mends_on_when_it_is_back() -> None:
     simulate(body, spread)
 
 
-@pytest.mark.parametrize("again_s", [0.0, 1.0, 3.0])
+@pytest.mark.parametrize("again_s", long_except([0.0, 1.0, 3.0], 1.0))
 def test_a_vastskyd_that_is_restarted_goes_on_mending(again_s: float) -> None:
     async def body(cluster: SimCluster) -> None:
         await detached(cluster)
@@ -414,15 +418,21 @@ async def _mended(cluster: SimCluster, plan: Recorder | ScriptedFaults) -> None:
 
 @pytest.mark.parametrize(
     ("host", "prefixes"),
-    [("h1", ("nbd.", "dm.", "md.")), ("m", ("store.",)), ("s3", ("disks.", "dm.", "exports."))],
+    long_except(
+        [("h1", ("nbd.", "dm.", "md.")), ("m", ("store.",)), ("s3", ("disks.", "dm.", "exports."))],
+        ("h1", ("nbd.", "dm.", "md.")),
+    ),
     ids=["head", "manager", "storage"],
 )
-def test_a_crash_anywhere_while_it_is_mended(host: str, prefixes: tuple[str, ...]) -> None:
+@sweep
+def test_a_crash_anywhere_while_it_is_mended(
+    select: Select, host: str, prefixes: tuple[str, ...]
+) -> None:
     recorder = Recorder()
     simulate(lambda cluster: _mended(cluster, recorder), spread)
     places = recorder.places(host, prefixes)
     assert places
-    for place in places:
+    for place in select(places):
         plan = ScriptedFaults({place: Fault(FaultKind.CRASH)})
         try:
             simulate(_with(plan), spread)

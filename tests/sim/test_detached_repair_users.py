@@ -24,6 +24,7 @@ from tests.sim.put_away import (
 )
 from tests.sim.test_cluster import simulate
 from tests.sim.test_matrix import SPREAD
+from tests.tiers import long_except
 from vastskyd.model import requests
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
@@ -52,7 +53,7 @@ async def _while_mended(cluster: SimCluster, when: str) -> str:
 WHENS = ("begun", "filling", "leaving")
 
 
-@pytest.mark.parametrize("when", WHENS)
+@pytest.mark.parametrize("when", long_except(WHENS, "filling"))
 @pytest.mark.parametrize("same", [True, False], ids=["same", "other"])
 def test_a_user_who_attaches_it_comes_first(same: bool, when: str) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -122,8 +123,10 @@ def test_a_user_who_changes_his_mind_leaves_it_to_be_mended(how: str) -> None:
     simulate(body, spread)
 
 
-@pytest.mark.parametrize("shape", [SPREAD, TOGETHER], ids=["spread", "together"])
-@pytest.mark.parametrize("when", WHENS)
+@pytest.mark.parametrize(
+    "shape", long_except([SPREAD, TOGETHER], SPREAD), ids=["spread", "together"]
+)
+@pytest.mark.parametrize("when", long_except(WHENS, "filling"))
 def test_it_can_be_deleted_meanwhile(when: str, shape: Shape) -> None:
     async def body(cluster: SimCluster) -> None:
         await _while_mended(cluster, when)

@@ -9,6 +9,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.test_cluster import at_the_end, attached, legs_on, simulate
 from tests.sim.test_failing_disks import Redundancy, is_of_one_size
 from tests.sim.test_matrix import SPREAD, _is_ok, _says, media_of
+from tests.tiers import long_except
 from vastskyd.model import requests
 from vastskyd.model import views as answers
 from vastskyd.model.errors import BusyError, CancelledError, ExistsError
@@ -52,7 +53,7 @@ async def others(cluster: SimCluster) -> None:
     await cluster.create("new", copies=3)
 
 
-@pytest.mark.parametrize("copies", [2, 3])
+@pytest.mark.parametrize("copies", long_except([2, 3], 2))
 def test_a_disk_in_use_is_emptied_and_then_retired(copies: int) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, copies, HEAD)
@@ -118,7 +119,7 @@ def test_without_room_it_says_so_until_there_is_some() -> None:
     simulate(body, lambda: SimCluster(7))
 
 
-@pytest.mark.parametrize("after_s", [0.0, 0.1, 0.3])
+@pytest.mark.parametrize("after_s", long_except([0.0, 0.1, 0.3], 0.1))
 def test_a_disk_that_is_not_retired_after_all_is_used_on(after_s: float) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 2, HEAD)
@@ -160,7 +161,7 @@ def test_a_disk_that_goes_while_it_is_emptied(back: bool) -> None:
     simulate(body, spread)
 
 
-@pytest.mark.parametrize("whom", ["m", "s1", HEAD])
+@pytest.mark.parametrize("whom", long_except(["m", "s1", HEAD], HEAD))
 def test_vastskyd_is_killed_while_a_disk_is_emptied(whom: str) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 2, HEAD)

@@ -14,6 +14,7 @@ from tests.sim.cluster import POLICY, REBUILD_DELAY_S, SimCluster
 from tests.sim.survey import Watch
 from tests.sim.test_cluster import SMALL, Recorder, at_the_end, attached, legs_on, simulate
 from tests.sim.test_matrix import SPREAD, _is_ok, _says, media_of
+from tests.tiers import Select, long_except, sweep
 from vastskyd.manager.state.context import Policy
 from vastskyd.model import requests
 from vastskyd.model.errors import BusyError, ConflictError
@@ -83,7 +84,7 @@ def is_of_one_size(cluster: SimCluster, head: str = HEAD) -> bool:
     return all(block.copies == copies for block in blocks if isinstance(block, FakeArray))
 
 
-@pytest.mark.parametrize("copies", [2, 3])
+@pytest.mark.parametrize("copies", long_except([2, 3], 2))
 def test_a_failing_disk_is_rebuilt_from_with_no_moment_of_less_redundancy(copies: int) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, copies, HEAD)
@@ -328,15 +329,19 @@ async def _the_manager_is_killed(cluster: SimCluster) -> None:
 
 @pytest.mark.parametrize(
     "happens",
-    [
+    long_except(
+        [
+            _the_failing_one_dies,
+            _the_other_leg_dies,
+            _the_new_leg_dies,
+            _the_head_loses_power,
+            _the_manager_is_killed,
+        ],
         _the_failing_one_dies,
-        _the_other_leg_dies,
         _the_new_leg_dies,
-        _the_head_loses_power,
-        _the_manager_is_killed,
-    ],
+    ),
 )
-@pytest.mark.parametrize("after_s", [0.0, 0.6, 1.5])
+@pytest.mark.parametrize("after_s", long_except([0.0, 0.6, 1.5], 0.6))
 def test_something_else_fails_during_the_move(
     happens: Callable[[SimCluster], Awaitable[None]], after_s: float
 ) -> None:
@@ -393,15 +398,18 @@ async def _move_everything(plan: Recorder | ScriptedFaults, cluster: SimCluster)
 
 @pytest.mark.parametrize(
     ("host", "prefixes"),
-    [(HEAD, ("dm.", "md.")), ("m", ("store.",))],
+    long_except([(HEAD, ("dm.", "md.")), ("m", ("store.",))], ("m", ("store.",))),
     ids=["head", "manager"],
 )
-def test_a_crash_anywhere_in_the_move_of_a_leg(host: str, prefixes: tuple[str, ...]) -> None:
+@sweep
+def test_a_crash_anywhere_in_the_move_of_a_leg(
+    select: Select, host: str, prefixes: tuple[str, ...]
+) -> None:
     recorder = Recorder()
     simulate(partial(_move_everything, recorder), spread)
     places = recorder.places(host, prefixes)
     assert places
-    for place in places:
+    for place in select(places):
         plan = ScriptedFaults({place: Fault(FaultKind.CRASH)})
         try:
             simulate(partial(_move_everything, plan), spread)

@@ -7,6 +7,7 @@ import pytest
 
 from tests.sim import by_hand
 from tests.sim.by_hand import UUID, Stack
+from tests.tiers import long_except
 from vastskyd.model import device_names
 from vastskyd.model.errors import (
     BusyError,
@@ -384,7 +385,7 @@ async def soak(stack: Stack) -> None:
     assert len(acknowledged) == 16
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", long_except(range(12), 0))
 def test_no_acknowledged_write_is_lost_while_legs_come_and_go(seed: int) -> None:
     sim(soak, copies=3, seed=seed)
 

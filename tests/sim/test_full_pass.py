@@ -5,24 +5,25 @@ import pytest
 from tests.sim import season, storm
 from tests.sim.full_pass import compared
 from tests.sim.season import Mode
+from tests.tiers import long_except
 from vastskyd.manager.state import pending_volumes
 
 
 @pytest.mark.parametrize("mode", list(Mode))
-@pytest.mark.parametrize("seed", range(11, 14))
+@pytest.mark.parametrize("seed", long_except(range(11, 14), 11))
 def test_in_a_season(mode: Mode, seed: int) -> None:
     with compared():
         season.run(seed, mode, 0.5)
 
 
-@pytest.mark.parametrize("seed", range(11, 14))
+@pytest.mark.parametrize("seed", long_except(range(11, 14), 11))
 def test_in_a_storm(seed: int) -> None:
     with compared():
         storm.run(seed, None)
 
 
-@pytest.mark.parametrize("mode", list(Mode))
-@pytest.mark.parametrize("seed", range(21, 24))
+@pytest.mark.parametrize("mode", long_except(list(Mode), Mode.SAFETY))
+@pytest.mark.parametrize("seed", long_except(range(21, 24), 21))
 def test_where_a_pass_is_short(monkeypatch: pytest.MonkeyPatch, seed: int, mode: Mode) -> None:
     """As if there were so many volumes and nodes that no pass could look at all that is new."""
     monkeypatch.setattr(pending_volumes, "_VOLUMES_AT_ONCE", 1)

@@ -9,6 +9,7 @@ from tests.sim.accidents import Plots
 from tests.sim.cluster import APART, SimCluster
 from tests.sim.test_cluster import at_the_end, attached, simulate
 from tests.sim.test_recover import lose, recover
+from tests.tiers import long_except
 from vastskyd.model import requests
 from vastskyd.model.errors import ConflictError, DeviceError, ExistsError, NoSpaceError
 from vastskyd.model.jobs import JobState
@@ -75,7 +76,7 @@ def test_what_is_refused_changes_nothing() -> None:
         for size_bytes, error, words in (
             (BEFORE, ConflictError, "cannot shrink"),
             (BEFORE // 2, ConflictError, "cannot shrink"),
-            (1 << 50, NoSpaceError, ""),
+            (1 << 50, NoSpaceError, "too large for a volume"),
         ):
             with pytest.raises(error, match=words):
                 await cluster.ask(requests.GrowVolume(volume="v", size_bytes=size_bytes))
@@ -151,7 +152,7 @@ def test_it_can_be_cancelled() -> None:
     simulate(body, lambda: SimCluster(36))
 
 
-@pytest.mark.parametrize("after_s", [0.0, 0.2, 0.5, 1.0, 2.0, 4.0])
+@pytest.mark.parametrize("after_s", long_except([0.0, 0.2, 0.5, 1.0, 2.0, 4.0], 0.5))
 def test_the_records_may_be_lost_at_any_moment(after_s: float) -> None:
     """Afterwards the volume has its old size or its new one, and all that was acknowledged."""
 

@@ -7,6 +7,7 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.test_cluster import simulate
 from tests.sim.test_returning_legs import host_of, segment
+from tests.tiers import long_except
 from vastskyd.model.units import MIB
 
 
@@ -19,7 +20,7 @@ async def two_copies(cluster: SimCluster) -> tuple[str, str]:
     return first, second
 
 
-@pytest.mark.parametrize("later_s", [0.5, 2.5, 3.5, 4.5])
+@pytest.mark.parametrize("later_s", long_except([0.5, 2.5, 3.5, 4.5], 2.5))
 def test_the_host_that_only_paused_is_gone_on_with(later_s: float) -> None:
     """One storage host pauses, the other loses its power seconds later, for good."""
 

@@ -8,6 +8,7 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.test_cluster import legs_on, simulate
 from tests.sim.test_matrix_more import spread
+from tests.tiers import long_except
 
 
 def first_held(held_s: float) -> Iterator[float]:
@@ -17,7 +18,7 @@ def first_held(held_s: float) -> Iterator[float]:
 
 
 @pytest.mark.parametrize("copies", [1, 2])
-@pytest.mark.parametrize("held_s", [4.0, 8.0, 25.0])
+@pytest.mark.parametrize("held_s", long_except([4.0, 8.0, 25.0], 8.0))
 def test_a_write_is_not_overtaken_by_its_first_try(copies: int, held_s: float) -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.create(copies=copies)

@@ -7,6 +7,7 @@ import pytest
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster
 from tests.sim.test_cluster import SMALL, Recorder, at_the_end, attached, simulate
 from tests.sim.test_copies import made_of, released
+from tests.tiers import Select, long_except, sweep
 from vastskyd.model import requests
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.jobs import JobState
@@ -37,8 +38,8 @@ async def change(cluster: SimCluster, after: tuple[Layout, int]) -> None:
     assert {len(segment.legs) for segment in volume.segments} == {copies}
 
 
-@pytest.mark.parametrize("shape", [APART, TOGETHER], ids=["apart", "together"])
-@pytest.mark.parametrize(("before", "after"), CHANGES)
+@pytest.mark.parametrize("shape", long_except([APART, TOGETHER], APART), ids=["apart", "together"])
+@pytest.mark.parametrize(("before", "after"), long_except(CHANGES, CHANGES[0], CHANGES[4]))
 def test_a_volume_in_use_gets_another_layout(
     before: tuple[Layout, int], after: tuple[Layout, int], shape: Shape
 ) -> None:
@@ -59,7 +60,7 @@ def test_a_volume_in_use_gets_another_layout(
     simulate(body, lambda: made_of(before[0], 31, shape))
 
 
-@pytest.mark.parametrize(("before", "after"), CHANGES)
+@pytest.mark.parametrize(("before", "after"), long_except(CHANGES, CHANGES[1], CHANGES[2]))
 def test_a_detached_volume_gets_another_layout(
     before: tuple[Layout, int], after: tuple[Layout, int]
 ) -> None:
@@ -131,7 +132,7 @@ def test_a_single_copy_is_given_others_by_their_number_alone() -> None:
 
 
 @pytest.mark.parametrize("which", ["old", "new"])
-@pytest.mark.parametrize("after_s", [0.1, 0.4, 0.8])
+@pytest.mark.parametrize("after_s", long_except([0.1, 0.4, 0.8], 0.4))
 def test_a_disk_that_dies_meanwhile_costs_nothing(which: str, after_s: float) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 2, "n1")
@@ -181,18 +182,24 @@ async def life(cluster: SimCluster, before: Layout, after: Layout, plan: FaultPl
 
 
 @pytest.mark.parametrize(
-    ("before", "after"), [(RAID1, MIRROR), (MIRROR, RAID1), (LINEAR, RAID1), (RAID1, LINEAR)]
+    ("before", "after"),
+    long_except(
+        [(RAID1, MIRROR), (MIRROR, RAID1), (LINEAR, RAID1), (RAID1, LINEAR)], (RAID1, MIRROR)
+    ),
 )
-@pytest.mark.parametrize("kind", [FaultKind.CRASH, FaultKind.POWER_CUT])
+@pytest.mark.parametrize(
+    "kind", long_except([FaultKind.CRASH, FaultKind.POWER_CUT], FaultKind.POWER_CUT)
+)
+@sweep
 def test_a_head_that_dies_at_any_step_leaves_a_whole_volume(
-    before: Layout, after: Layout, kind: FaultKind
+    select: Select, before: Layout, after: Layout, kind: FaultKind
 ) -> None:
     """Of the steps some are tried each time, since all take minutes."""
     recorder = Recorder()
     simulate(lambda cluster: life(cluster, before, after, recorder), lambda: SimCluster(37))
     places = recorder.places("h2", ("dm.", "md."))
     assert any("ensure_copy" in point for _, point, _ in places)
-    for place in places[::SOME]:
+    for place in select(places[::SOME]):
         plan = ScriptedFaults({place: Fault(kind)})
         try:
             simulate(

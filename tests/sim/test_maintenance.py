@@ -8,6 +8,7 @@ import pytest
 
 from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, SimCluster
 from tests.sim.test_cluster import attached, simulate
+from tests.tiers import long_except
 from vastskyd.model import requests, views
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
@@ -31,7 +32,7 @@ def maintain(name: str, **more: object) -> requests.MaintainNode:
     return requests.MaintainNode(node=NodeId(name), **more)  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", long_except(range(3), 0))
 def test_each_host_is_switched_off_in_turn_while_a_volume_is_written_to(seed: int) -> None:
     async def body(cluster: SimCluster) -> None:
         cluster.world.slow_commits = 0  # writes wait for those, too

@@ -7,6 +7,7 @@ import pytest
 
 from tests.sim.cluster import THREE_MANAGERS, SimCluster
 from tests.sim.test_cluster import attached, simulate
+from tests.tiers import long_except
 from vastskyd.model import requests
 from vastskyd.model.errors import ConflictError, ExistsError, UnreachableError
 from vastskyd.model.ids import NodeId
@@ -20,7 +21,7 @@ def leader(cluster: SimCluster) -> str:
     return cluster.world.shared.leader
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", long_except(range(4), 0))
 def test_a_write_waits_no_longer_than_ten_seconds(seed: int) -> None:
     """The leader's host loses its power together with one of two copies: the write needs a
     decision."""
@@ -99,7 +100,7 @@ async def have(cluster: SimCluster, *names: str) -> None:
     assert await managers(cluster) == set(names)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", long_except(range(3), 0))
 def test_from_one_manager_to_three_and_back(seed: int) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster)

@@ -20,6 +20,7 @@ from tests.sim.test_cluster import (
     writing,
 )
 from tests.sim.test_matrix import SPREAD
+from tests.tiers import Select, long_except, sweep
 from vastskyd.manager.state.context import Policy
 from vastskyd.model import requests
 from vastskyd.model.errors import VastskyError
@@ -37,7 +38,7 @@ def spread() -> SimCluster:
 # --- heads --------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("off_s", [1.0, 8.0, 100.0])
+@pytest.mark.parametrize("off_s", long_except([1.0, 8.0, 100.0], 8.0))
 def test_a_head_that_loses_power_during_writes_has_its_volume_again(off_s: float) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, head="h1")
@@ -106,15 +107,21 @@ async def _leg_replacement(cluster: SimCluster, plan: Recorder | ScriptedFaults)
 
 @pytest.mark.parametrize(
     ("host", "prefixes"),
-    [("h1", ("nbd.", "dm.", "md.")), ("m", ("store.",)), ("s3", ("disks.", "dm.", "exports."))],
+    long_except(
+        [("h1", ("nbd.", "dm.", "md.")), ("m", ("store.",)), ("s3", ("disks.", "dm.", "exports."))],
+        ("h1", ("nbd.", "dm.", "md.")),
+    ),
     ids=["head", "manager", "storage"],
 )
-def test_a_crash_anywhere_in_the_replacement_of_a_leg(host: str, prefixes: tuple[str, ...]) -> None:
+@sweep
+def test_a_crash_anywhere_in_the_replacement_of_a_leg(
+    select: Select, host: str, prefixes: tuple[str, ...]
+) -> None:
     recorder = Recorder()
     simulate(lambda cluster: _leg_replacement(cluster, recorder), spread)
     places = recorder.places(host, prefixes)
     assert places
-    for place in places:
+    for place in select(places):
         plan = ScriptedFaults({place: Fault(FaultKind.CRASH)})
         try:
             simulate(partial(_with_plan, plan), spread)
@@ -129,7 +136,7 @@ async def _with_plan(plan: ScriptedFaults, cluster: SimCluster) -> None:
 # --- the manager's absence ----------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("copies", [2, 3])
+@pytest.mark.parametrize("copies", long_except([2, 3], 2))
 def test_the_manager_is_away_for_ten_minutes_while_a_leg_dies(copies: int) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, copies, "h1")
@@ -162,7 +169,7 @@ def test_the_manager_is_away_for_ten_minutes_while_a_leg_dies(copies: int) -> No
 # --- two at once --------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("copies", [2, 3])
+@pytest.mark.parametrize("copies", long_except([2, 3], 2))
 @pytest.mark.parametrize("other", ["h1", "m"])
 def test_a_storage_host_and(other: str, copies: int) -> None:
     """The head, or the manager."""
@@ -200,8 +207,8 @@ def test_a_disk_fails_during_the_rebuild_of_another() -> None:
     simulate(body, spread)
 
 
-@pytest.mark.parametrize("waited_for", ["s1", "s2", "s3"])
-@pytest.mark.parametrize("other", ["s1", "s2", "s3"])
+@pytest.mark.parametrize("waited_for", long_except(["s1", "s2", "s3"], "s1"))
+@pytest.mark.parametrize("other", long_except(["s1", "s2", "s3"], "s2"))
 def test_two_of_three_legs_while_the_superblock_of_one_is_waited_for(
     other: str, waited_for: str
 ) -> None:
@@ -306,7 +313,8 @@ def test_a_delete_with_a_dead_node_is_done_and_its_name_is_free_at_once() -> Non
 # --- many ---------------------------------------------------------------------------------------
 
 
-def test_a_thousand_operations_with_faults_leave_nothing_stuck() -> None:
+@pytest.mark.parametrize("operations", long_except([100, 1000], 100))
+def test_many_operations_with_faults_leave_nothing_stuck(operations: int) -> None:
     """Steps fail, take long and crash all the while; 60 s after the last fault all has ended."""
     names = tuple("abcde")
 
@@ -319,7 +327,7 @@ def test_a_thousand_operations_with_faults_leave_nothing_stuck() -> None:
         async def use(name: str) -> None:
             nonlocal asked
             rng = world.rng(f"user:{name}")
-            while asked < 1000:
+            while asked < operations:
                 asked += 1
                 request = next_request(cluster, rng, name, rng.choice((1, 2, 3)))
                 try:

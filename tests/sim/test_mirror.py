@@ -1,13 +1,15 @@
 """Volumes of layout mirror, where device-mapper keeps the copies equal."""
 
 import asyncio
+from collections.abc import Callable
 
 import pytest
 
-from tests.sim import storm
+from tests.sim import storm, test_cluster, test_failover, test_returning_legs
 from tests.sim.cluster import SimCluster
 from tests.sim.test_cluster import simulate
 from tests.sim.test_returning_legs import GRAINS, content, host_of, segment, written
+from tests.tiers import long_except
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.records import Layout
 from vastskyd.simulator.kernel.disks import FakeMedia
@@ -68,9 +70,24 @@ def test_after_a_power_cut_only_what_was_written_to_is_copied() -> None:
     simulate(body, lambda: Mirrored(61))
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.parametrize("seed", long_except(range(1, 9), 1))
 def test_everything_comes_to_an_end_and_nothing_is_lost(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(SimCluster, "layout", Layout.MIRROR)
     storm.run(seed)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        test_cluster.test_a_pulled_disk_is_rebuilt_elsewhere_at_once,
+        test_cluster.test_a_storage_host_that_returns_soon_brings_its_legs_back,
+        test_cluster.test_a_fenced_head_that_reaches_one_leg_acknowledges_nothing,
+        test_failover.test_a_volume_goes_to_its_standby_head_when_its_own_loses_power,
+        test_returning_legs.test_a_leg_is_in_the_set_once_it_has_everything,
+    ],
+)
+def test_scripted_fault(script: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(SimCluster, "layout", Layout.MIRROR)
+    script()

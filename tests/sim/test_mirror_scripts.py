@@ -41,6 +41,9 @@ from tests.sim.test_late_writes import (
 from tests.sim.test_returning_legs import test_a_leg_is_in_the_set_once_it_has_everything
 from vastskyd.model.records import Layout
 
+# test_mirror.py runs some of them in the default tier.
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(autouse=True)
 def mirrored(monkeypatch: pytest.MonkeyPatch) -> None:

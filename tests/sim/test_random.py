@@ -3,9 +3,10 @@
 import pytest
 
 from tests.sim import clone_storm, lossy_storm, storm
+from tests.tiers import long_except
 
 
-@pytest.mark.parametrize("seed", range(1, 21))
+@pytest.mark.parametrize("seed", long_except(range(1, 21), 1, 2))
 def test_everything_comes_to_an_end_and_nothing_is_lost(seed: int) -> None:
     try:
         storm.run(seed)
@@ -13,7 +14,7 @@ def test_everything_comes_to_an_end_and_nothing_is_lost(seed: int) -> None:
         raise AssertionError(f"seed {seed} (python -m tests.sim --only {seed}): {error}") from error
 
 
-@pytest.mark.parametrize("seed", range(1, 13))
+@pytest.mark.parametrize("seed", long_except(range(1, 13), 1))
 def test_nothing_is_lost_with_the_managers_records(seed: int) -> None:
     try:
         lossy_storm.run(seed)
@@ -22,7 +23,7 @@ def test_nothing_is_lost_with_the_managers_records(seed: int) -> None:
         raise AssertionError(said) from error
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.parametrize("seed", long_except(range(1, 9), 1))
 def test_clones_have_what_their_sources_had(seed: int) -> None:
     try:
         clone_storm.run(seed)

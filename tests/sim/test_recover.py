@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, Shape, SimCluster
 from tests.sim.test_cluster import at_the_end, attached, health, simulate, writing
+from tests.tiers import long_except
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model import requests, views
 from vastskyd.model.errors import ConflictError, NoSpaceError
@@ -76,8 +77,8 @@ def legs(state: ClusterState) -> dict[str, dict[str, str]]:
 
 
 @pytest.mark.parametrize("damaged", [False, True], ids=["missing", "damaged"])
-@pytest.mark.parametrize("shape", [APART, TOGETHER], ids=["apart", "together"])
-@pytest.mark.parametrize("copies", [1, 2, 3])
+@pytest.mark.parametrize("shape", long_except([APART, TOGETHER], APART), ids=["apart", "together"])
+@pytest.mark.parametrize("copies", long_except([1, 2, 3], 2))
 def test_records_lost_under_writes_are_made_anew(shape: Shape, copies: int, damaged: bool) -> None:
     async def body(cluster: SimCluster) -> None:
         head = cluster.heads[1]
@@ -138,7 +139,7 @@ def test_nothing_is_touched_by_a_manager_without_records() -> None:
     simulate(body, lambda: SimCluster(3, TOGETHER))
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", long_except(range(3), 0))
 @pytest.mark.parametrize("copies", [2, 3])
 def test_a_storage_host_that_was_away_is_taken_in_later(copies: int, seed: int) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -166,7 +167,7 @@ def test_a_storage_host_that_was_away_is_taken_in_later(copies: int, seed: int) 
     simulate(body, lambda: SimCluster(seed))
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", long_except(range(3), 0))
 def test_a_leg_that_is_away_and_stale_is_never_taken_for_the_newest(seed: int) -> None:
     """Both hosts of the newer writes are away during the recovery; the stale leg's is there."""
 
@@ -208,7 +209,7 @@ def legs_there(cluster: SimCluster, node: str) -> bool:
 
 
 @pytest.mark.parametrize("when", ["held", "degraded"])
-@pytest.mark.parametrize("copies", [2, 3])
+@pytest.mark.parametrize("copies", long_except([2, 3], 2))
 def test_records_lost_while_a_leg_was_away(copies: int, when: str) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, copies, "h2")

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, TUNING, SimCluster, data_grain
+from tests.tiers import long_except
 from vastskyd.model import requests, views
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import ExtentId
@@ -101,7 +102,7 @@ def test_nothing_flipped_nothing_changed() -> None:
     loop.run(main(), LIMIT_S)
 
 
-@pytest.mark.parametrize("leg", [0, 1, 2])
+@pytest.mark.parametrize("leg", long_except([0, 1, 2], 0))
 def test_of_three_copies_the_majority_is_right(leg: int) -> None:
     async def main() -> None:
         cluster = await attached()
@@ -276,17 +277,21 @@ def test_moved_meanwhile() -> None:
 
 @pytest.mark.parametrize(
     "point",
-    [
-        "md.start_check.done",
-        "md.check_status.done",
-        "md.read_leg.done",
-        "md.hold_writes",
+    long_except(
+        [
+            "md.start_check.done",
+            "md.check_status.done",
+            "md.read_leg.done",
+            "md.hold_writes",
+            "md.hold_writes.done",
+            "md.write_leg",
+            "md.write_leg.done",
+            "md.release_writes",
+            "md.release_writes.done",
+        ],
         "md.hold_writes.done",
-        "md.write_leg",
         "md.write_leg.done",
-        "md.release_writes",
-        "md.release_writes.done",
-    ],
+    ),
 )
 def test_the_head_daemon_dies_in_the_middle(point: str) -> None:
     async def main() -> None:

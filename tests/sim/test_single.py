@@ -14,6 +14,7 @@ from tests.sim.test_failing_disks import Redundancy, is_of_one_size
 from tests.sim.test_matrix import _says, media_of
 from tests.sim.test_recover import lose, recover
 from tests.sim.test_write_cache import GRAINS, Program, with_caches
+from tests.tiers import Select, long_except, sweep
 from vastskyd.model import requests
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
@@ -114,7 +115,7 @@ async def _is_pulled(cluster: SimCluster) -> str:
     return serial
 
 
-@pytest.mark.parametrize("copies", [2, 3])
+@pytest.mark.parametrize("copies", long_except([2, 3], 2))
 @pytest.mark.parametrize("happens", [_dies, _is_pulled])
 def test_a_disk_that_goes_is_rebuilt_on_another(
     copies: int, happens: Callable[[SimCluster], Awaitable[str]]
@@ -170,7 +171,7 @@ def test_a_disk_that_says_it_is_failing_is_left() -> None:
 
 
 @pytest.mark.parametrize("copies", [2, 3])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", long_except(range(3), 0))
 def test_the_power_of_the_host_takes_all_copies_at_once(copies: int, seed: int) -> None:
     """What was flushed is there on every leg when it is back; of the rest each leg kept what it
     liked, and they are made equal."""
@@ -414,9 +415,14 @@ async def _its_daemon_is_killed(cluster: SimCluster) -> None:
 
 
 @pytest.mark.parametrize(
-    "happens", [_the_new_host_dies, _the_old_host_loses_power, _a_disk_dies, _its_daemon_is_killed]
+    "happens",
+    long_except(
+        [_the_new_host_dies, _the_old_host_loses_power, _a_disk_dies, _its_daemon_is_killed],
+        _the_new_host_dies,
+        _the_old_host_loses_power,
+    ),
 )
-@pytest.mark.parametrize("after_s", [0.0, 0.6, 1.5])
+@pytest.mark.parametrize("after_s", long_except([0.0, 0.6, 1.5], 0.6))
 def test_something_fails_while_the_copies_move_apart(
     happens: Callable[[SimCluster], Awaitable[None]], after_s: float
 ) -> None:
@@ -478,12 +484,13 @@ async def _spread_out(plan: Recorder | ScriptedFaults, cluster: SimCluster) -> N
     await cluster.nothing_left()
 
 
-def test_a_crash_anywhere_while_a_copy_moves_to_another_host() -> None:
+@sweep
+def test_a_crash_anywhere_while_a_copy_moves_to_another_host(select: Select) -> None:
     recorder = Recorder()
     simulate(partial(_spread_out, recorder), alone)
     places = recorder.places(ME, ("dm.", "md.", "store.", "nbd."))
     assert places
-    for place in places:
+    for place in select(places):
         plan = ScriptedFaults({place: Fault(FaultKind.CRASH)})
         try:
             simulate(partial(_spread_out, plan), alone)

@@ -9,6 +9,7 @@ import pytest
 from tests.sim.cluster import APART, SimCluster
 from tests.sim.test_cluster import at_the_end, attached, simulate, writing
 from tests.sim.test_recover import lose, recover
+from tests.tiers import long_except
 from vastskyd.manager.commands import snapshots
 from vastskyd.model import requests
 from vastskyd.model.errors import (
@@ -89,7 +90,7 @@ def test_snapshots_move_with_their_volume() -> None:
     simulate(body, lambda: SimCluster(42))
 
 
-@pytest.mark.parametrize("after_s", [0.2, 1, 2, 3, 4, 5, 6, 8, 10])
+@pytest.mark.parametrize("after_s", long_except([0.2, 1, 2, 3, 4, 5, 6, 8, 10], 3))
 def test_a_head_without_power_leaves_a_whole_snapshot_or_none(after_s: float) -> None:
     """Whatever its head was doing, the next one makes what is missing."""
 
@@ -111,7 +112,7 @@ def test_a_head_without_power_leaves_a_whole_snapshot_or_none(after_s: float) ->
     simulate(body, lambda: SimCluster(43))
 
 
-@pytest.mark.parametrize("after_s", [0.3, 1.1, 2.2, 3.3, 4.4, 6.6])
+@pytest.mark.parametrize("after_s", long_except([0.3, 1.1, 2.2, 3.3, 4.4, 6.6], 2.2))
 def test_a_killed_daemon_goes_on_with_the_snapshot(after_s: float) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 2, HEAD)
@@ -302,9 +303,10 @@ def test_a_fenced_head_takes_a_snapshot_from_its_users() -> None:
     simulate(body, lambda: SimCluster(54))
 
 
-def test_a_schedule_makes_snapshots_and_keeps_the_last() -> None:
+@pytest.mark.parametrize("pause_s", long_except([0.2, 10.0], 10.0))
+def test_a_schedule_makes_snapshots_and_keeps_the_last(pause_s: float) -> None:
     async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, HEAD)
+        await attached(cluster, 2, HEAD, pause_s)
         await cluster.do(take("mine"))
         await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=120, keep=2))
 

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from tests.tiers import long_except
 from vastskyd.model.device_names import (
     PoolName,
     SnapshotDeviceName,
@@ -106,7 +107,7 @@ def test_the_map_is_written_by_itself_after_a_second() -> None:
 
 
 @pytest.mark.parametrize("kind", [FaultKind.CRASH, FaultKind.POWER_CUT])
-@pytest.mark.parametrize("place", ["suspend", "copy", "resume", "number"])
+@pytest.mark.parametrize("place", long_except(["suspend", "copy", "resume", "number"], "copy"))
 def test_a_snapshot_is_made_though_its_first_maker_died(place: str, kind: FaultKind) -> None:
     async def test(head: Head) -> None:
         await head.host.write("data", 1, 11)

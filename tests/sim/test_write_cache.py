@@ -10,6 +10,7 @@ import pytest
 from tests.sim.by_hand import Stack
 from tests.sim.cluster import SimCluster
 from tests.sim.test_cluster import simulate
+from tests.tiers import long_except
 from vastskyd.model.units import MIB
 from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.blocks import Bio, IoError, Op, PowerLostError
@@ -160,7 +161,7 @@ async def _all_there(cluster: SimCluster, program: Program) -> None:
             program.check(program.durable | {grain: value})
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", long_except(range(4), 0))
 def test_a_storage_host_that_lost_its_cache_is_filled_again(seed: int) -> None:
     async def body(cluster: SimCluster) -> None:
         program, task = await _under_way(cluster)
@@ -176,7 +177,7 @@ def test_a_storage_host_that_lost_its_cache_is_filled_again(seed: int) -> None:
     simulate(body, lambda: SimCluster(90 + seed))
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", long_except(range(4), 0))
 def test_a_storage_host_that_reboots_in_no_time_is_filled_again(seed: int) -> None:
     """Nobody had the time to miss it, and what it had not kept was answered for."""
 

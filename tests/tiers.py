@@ -1,0 +1,30 @@
+"""Splits the cases of a test between the default tier and `long` (./run test --all)."""
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import pytest
+
+Select = Callable[[list[Any]], list[Any]]
+
+
+def long_except(values: Iterable[Any], *defaults: Any) -> list[Any]:
+    """Returns the values for `parametrize`, all but `defaults` marked `long`. A tuple holds the
+    values of several arguments."""
+    values = list(values)
+    assert all(each in values for each in defaults), f"{defaults} not in {values}"
+    return [
+        pytest.param(
+            *(each if isinstance(each, tuple) else (each,)),
+            marks=() if each in defaults else pytest.mark.long,
+        )
+        for each in values
+    ]
+
+
+def _middle(cases: list[Any]) -> list[Any]:
+    return cases[len(cases) // 2 :][:1]
+
+
+# For cases that are known only at run time: the test iterates over `select(cases)`.
+sweep = pytest.mark.parametrize("select", long_except([_middle, list], _middle), ids=["one", "all"])
