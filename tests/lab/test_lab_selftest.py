@@ -83,13 +83,21 @@ def test_a_command_is_limited_and_blocks_no_other(lab: Lab) -> None:
     assert lab["head1"].run("exit 3", check=False).exit == 3
 
 
+def test_a_command_that_is_computing_outlasts_its_limit(lab: Lab) -> None:
+    assert lab["head1"].run("while ((SECONDS < 7)); do :; done", timeout_s=4).duration > 4
+
+
+def test_a_busy_loop_reaches_its_limit(lab: Lab) -> None:
+    assert lab["head1"].run("while :; do :; done", timeout_s=1, check=False).timed_out
+
+
 def test_a_command_whose_answer_is_lost_is_not_waited_for(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The agent ends, and another takes its place. It knows nothing of the command."""
     monkeypatch.setattr(lines, "LOOK_EVERY_S", 1)
     guest = lab["head1"]
-    with pytest.raises(LabError, match="began anew"):
+    with pytest.raises(LabError, match="was restarted"):
         guest.run("kill -KILL $PPID; sleep 1000", timeout_s=1000)
     guest.agent.greet(timeout_s=60)
     assert guest.run("echo there").stdout == "there\n"
@@ -232,7 +240,7 @@ def test_a_host_whose_systemd_freezes_at_boot_is_booted_once_more(
     frozen = {3, 4}
     with pytest.raises(LabError, match="frozen"):
         guest.power_on()
-    guest.kill()
+    assert guest.state() == "off"
     guest.power_on()
 
 
@@ -245,6 +253,18 @@ def test_reboot_in_good_order(lab: Lab) -> None:
     assert guest.run("cat /proc/sys/kernel/random/boot_id").stdout != boot
     assert guest.run(f"blockdev --getsize64 {guest.disk_link('d1')}").stdout == f"{256 * MIB}\n"
     assert reaches(lab["head1"], "store1-b")
+
+
+def test_a_host_whose_boot_timed_out_is_off_and_can_be_started(lab: Lab) -> None:
+    guest = lab["store2"]
+    guest.kill()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(guest, "disk_link", lambda _: "/dev/never")
+        with pytest.raises(LabError):
+            guest.power_on(timeout_s=1)
+    assert guest.state() == "off"
+    guest.power_on()
+    assert guest.run("hostname").stdout == "store2\n"
 
 
 def test_power_off_and_two_labs_at_a_time(lab_factory: LabFactory) -> None:

@@ -36,6 +36,8 @@ LIBC = ctypes.CDLL(None, use_errno=True)
 OUTPUT_LIMIT = 8 << 20
 
 Message = dict[str, Any]
+WAKE: dict[str, threading.Event] = {}
+"""By request in progress: interrupts its wait."""
 
 
 def port_path(name: str) -> str:
@@ -53,25 +55,24 @@ def read_output(descriptor: int) -> bytes:
 
 
 def do_run(request: Message) -> Message:
-    """Run a command with a time limit.
+    """Run a command until it exits or the request is cancelled.
 
-    Output goes to memory files and not to pipes: a background process that keeps them
-    open holds nobody up.
+    Input and output are memory files, not pipes, so that a background process that keeps them open
+    does not delay the reply.
     """
     begun = time.monotonic()
-    out = os.memfd_create("stdout")
-    err = os.memfd_create("stderr")
-    argv = request["argv"]
+    stdin, out, err = files = [os.memfd_create(name) for name in ("stdin", "stdout", "stderr")]
     try:
+        os.pwrite(stdin, base64.b64decode(request["stdin"]), 0)
         process = subprocess.Popen(
-            argv,
-            stdin=subprocess.PIPE if request.get("stdin") else subprocess.DEVNULL,
+            request["argv"],
+            stdin=stdin if request["stdin"] else subprocess.DEVNULL,
             stdout=out,
             stderr=err,
             cwd="/root",
             start_new_session=True,
         )
-        timed_out = wait_bounded(process, request)
+        timed_out = wait_or_kill(process, WAKE[request["id"]])
         return {
             "exit": process.returncode,
             "timed_out": timed_out,
@@ -80,25 +81,31 @@ def do_run(request: Message) -> Message:
             "duration": time.monotonic() - begun,
         }
     finally:
-        os.close(out)
-        os.close(err)
+        for descriptor in files:
+            os.close(descriptor)
 
 
-def wait_bounded(process: subprocess.Popen[bytes], request: Message) -> bool:
-    """Wait for a command; kill its session at the limit. True when the limit was reached.
+def wait_or_kill(process: subprocess.Popen[bytes], wake: threading.Event) -> bool:
+    """Wait for a command. If `wake` is set first, kill its session and return True.
 
-    A command in uninterruptible sleep survives the kill: it is then left behind.
+    A command in uninterruptible sleep survives the signal and is left behind.
     """
-    stdin = base64.b64decode(request["stdin"]) if request.get("stdin") else None
-    try:
-        process.communicate(stdin, timeout=request["timeout"])
-    except subprocess.TimeoutExpired:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.wait(1)
-        return True
-    return False
+    reaper = threading.Thread(target=lambda: (process.wait(), wake.set()), daemon=True)
+    reaper.start()
+    wake.wait()
+    if process.returncode is not None:
+        return False
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    reaper.join(1)
+    return True
+
+
+def do_cancel(request: Message) -> Message:
+    """Cancel a request. The lab keeps the time limits: a guest cannot see that it is starved."""
+    if wake := WAKE.get(request["request"]):
+        wake.set()
+    return {}
 
 
 def do_put(request: Message) -> Message:
@@ -134,11 +141,9 @@ def do_ping(_request: Message) -> Message:
 
 def do_wait(request: Message) -> Message:
     """Wait until paths are there; cheaper than a loop in a shell. Says which are missing."""
-    end = time.monotonic() + request["timeout"]
     while missing := [path for path in request["paths"] if not os.path.exists(path)]:
-        if time.monotonic() > end:
+        if WAKE[request["id"]].wait(0.1):
             break
-        time.sleep(0.05)
     return {"missing": missing}
 
 
@@ -200,7 +205,7 @@ def restart_journal() -> None:
     That takes a second; what is logged meanwhile waits in the sockets that systemd holds.
     """
     for entry in os.listdir("/proc"):
-        with contextlib.suppress(FileNotFoundError):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             if entry.isdigit() and read_text(f"/proc/{entry}/comm") == "systemd-journal\n":
                 os.kill(int(entry), signal.SIGTERM)
 
@@ -268,6 +273,7 @@ SHELL_LOCK = threading.Lock()
 OPERATIONS: dict[str, Callable[[Message], Message]] = {
     "ping": do_ping,
     "run": do_run,
+    "cancel": do_cancel,
     "put": do_put,
     "get": do_get,
     "wait": do_wait,
@@ -309,6 +315,7 @@ def serve(port: Port, request: Message) -> None:
         reply = OPERATIONS[request["op"]](request)
     except Exception as error:  # noqa: BLE001 - the lab is told whatever went wrong
         reply = {"error": f"{type(error).__name__}: {error}"}
+    del WAKE[request["id"]]
     port.send({"id": request["id"], **reply})
 
 
@@ -320,6 +327,7 @@ def main() -> None:
             with contextlib.suppress(ValueError, TypeError, KeyError):
                 request = json.loads(line)
                 if request["id"] and request["op"]:
+                    WAKE[request["id"]] = threading.Event()
                     threading.Thread(target=serve, args=(port, request), daemon=True).start()
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import os
 import secrets
 import shutil
 import subprocess
@@ -19,13 +18,9 @@ from .emulator import Emulator, Machine, command_line
 from .host import SPAWNER, LabError, say
 from .lines import Agent, ClosedError, Monitor, SilentError, connect_socket
 from .network import NETWORKS, Segments, address, mac, network_index
+from .progress import CLOCK, Deadline, poll
 
 PIECE = 256 << 10
-AGENT_SLACK_S = 20
-
-# Tests multiply the time limits of commands by this. Where several labs share two cores, a command
-# takes ten times as long as on an idle machine, and its limit is only there to end what hangs.
-PATIENCE = 3.0
 BOOT_LIMIT_S = 180
 # Seen once, emulated, after "Failed to fork off sandboxing environment for executing generators:
 # Protocol error".
@@ -53,7 +48,7 @@ class CommandError(LabError):
     """A command in a guest failed or was not done in time."""
 
     def __init__(self, host: str, command: str, result: Result) -> None:
-        how = "not done in time" if result.timed_out else f"exit {result.exit}"
+        how = "timed out" if result.timed_out else f"exit {result.exit}"
         said = (result.stderr.strip() or result.stdout.strip())[-1500:]
         super().__init__(f"{host}: {command[:200]}: {how}\n{said}")
         self.result = result
@@ -109,6 +104,7 @@ class Guest(DiskBay):
         self._frozen_before = self.console().count(FROZEN)
         log = self.folder / "qemu.log"
         self._process = SPAWNER.start(argv, log, self._emulator.environment)
+        CLOCK.watch(self._process.pid)
         try:
             client = connect_socket(self.folder / "qmp.sock", lambda: self.is_running, 30)
             self._monitor = Monitor(f"{self.name}: QEMU", client)
@@ -118,7 +114,7 @@ class Guest(DiskBay):
 
     def connect_agent(self, timeout_s: float = BOOT_LIMIT_S) -> Agent:
         """Wait until the agent answers."""
-        end = time.monotonic() + timeout_s
+        deadline = Deadline(timeout_s)
         client = connect_socket(self.folder / "agent.sock", lambda: self.is_running, 10)
         agent = Agent(f"{self.name}: agent", client)
         while True:
@@ -130,7 +126,7 @@ class Guest(DiskBay):
                 if self._is_frozen():
                     agent.close()
                     raise FrozenError(f"{self.name}: {FROZEN}\n{self.last_words()}") from error
-                if time.monotonic() > end:
+                if deadline.expired:
                     agent.close()
                     text = f"{self.name}: no agent within {timeout_s:.0f} s"
                     raise LabError(f"{text}\n{self.last_words()}") from error
@@ -143,14 +139,15 @@ class Guest(DiskBay):
         process, self._process = self._process, None
         if process is not None:
             process.kill()
-            process.wait(20)
+            process.wait()
+            CLOCK.forget(process.pid)
         for client in (self._agent, self._monitor):
             if client is not None:
                 client.close()
         self._agent = self._monitor = None
 
     def power_on(self, timeout_s: float = BOOT_LIMIT_S) -> None:
-        """Boot from the guest's disks, as after a power cut."""
+        """Boot from the guest's disks, as after a power cut. If that fails, the guest is off."""
         if self.is_running:
             raise LabError(f"{self.name} is running")
         self.machine = replace(self.machine, memory_file=None)
@@ -159,16 +156,17 @@ class Guest(DiskBay):
             self._boot(timeout_s)
         except FrozenError:
             say(f"{self.name}: its systemd froze at boot: once more")
-            self.kill()
             self._boot(timeout_s)
-        self.set_clock(time.time())
-        self.wait_disks(timeout_s)
 
     def _boot(self, timeout_s: float) -> None:
-        self.start(incoming=False)
-        for network in self._cut:
-            self._set_link(network, up=False)
-        self.connect_agent(timeout_s)
+        try:
+            self.start(incoming=False)
+            for network in self._cut:
+                self._set_link(network, up=False)
+            self._reconnect(timeout_s)
+        except LabError:
+            self.kill()
+            raise
 
     def _is_frozen(self) -> bool:
         return self.console().count(FROZEN) > self._frozen_before
@@ -195,11 +193,8 @@ class Guest(DiskBay):
         if process is None:
             return
         self.run("systemctl --no-block poweroff", timeout_s=20)
-        try:
-            process.wait(timeout_s)
-        except subprocess.TimeoutExpired as error:
-            text = f"{self.name}: not off within {timeout_s:.0f} s"
-            raise LabError(f"{text}\n{self.last_words()}") from error
+        if not poll(lambda: process.poll() is not None, timeout_s):
+            raise LabError(f"{self.name}: not off within {timeout_s:.0f} s\n{self.last_words()}")
         self.kill()
 
     def pause(self) -> None:
@@ -231,7 +226,8 @@ class Guest(DiskBay):
     def agent(self) -> Agent:
         """The agent."""
         if self._agent is None:
-            raise LabError(f"{self.name} is off")
+            state = "has not finished booting" if self.is_running else "is off"
+            raise LabError(f"{self.name} {state}")
         return self._agent
 
     def run(
@@ -243,16 +239,9 @@ class Guest(DiskBay):
     ) -> Result:
         """Run a command (a text is for bash) in the guest as root."""
         argv = ["bash", "-c", command] if isinstance(command, str) else list(command)
-        if "PYTEST_CURRENT_TEST" in os.environ:
-            timeout_s *= PATIENCE
         try:
-            reply = self.agent.call(
-                "run",
-                timeout_s=timeout_s + AGENT_SLACK_S,
-                argv=argv,
-                timeout=timeout_s,
-                stdin=base64.b64encode(stdin).decode(),
-            )
+            encoded = base64.b64encode(stdin).decode()
+            reply = self.agent.call_or_cancel("run", timeout_s, argv=argv, stdin=encoded)
         except SilentError as error:
             raise LabError(f"{error}\n{self.last_words()}") from error
         result = Result(
@@ -331,8 +320,7 @@ class Guest(DiskBay):
 
     def wait_paths(self, paths: Sequence[str], timeout_s: float = 30) -> None:
         """Wait until paths are there in the guest."""
-        limit = timeout_s + AGENT_SLACK_S
-        reply = self.agent.call("wait", timeout_s=limit, paths=list(paths), timeout=timeout_s)
+        reply = self.agent.call_or_cancel("wait", timeout_s, paths=list(paths))
         if reply["missing"]:
             missing = ", ".join(reply["missing"])
             raise LabError(f"{self.name}: not there after {timeout_s:.0f} s: {missing}")

@@ -242,14 +242,3 @@ class Spawner:
 
 
 SPAWNER = Spawner()
-
-
-def wait_until(
-    what: str, check: Callable[[], bool], timeout_s: float, pause_s: float = 0.01
-) -> None:
-    """Poll until the check holds; a LabError names what did not come in time."""
-    end = time.monotonic() + timeout_s
-    while not check():
-        if time.monotonic() > end:
-            raise LabError(f"{what}: not within {timeout_s:.0f} s")
-        time.sleep(pause_s)

@@ -11,16 +11,16 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, InvalidStateError
-from concurrent.futures import TimeoutError as FutureTimeout
 from pathlib import Path
 from typing import Any
 
 from .host import LabError
+from .progress import Deadline, completes, poll
 
 Message = dict[str, Any]
-LOOK_EVERY_S = 60
-# Answering a ping takes some ms, and some seconds where several labs share two cores.
+LOOK_EVERY_S = 30
 SILENCE_LIMIT_S = 300
+CANCEL_LIMIT_S = 20
 
 
 class ClosedError(LabError):
@@ -33,7 +33,7 @@ class SilentError(LabError):
 
 def connect_socket(path: Path, is_alive: Callable[[], bool], timeout_s: float) -> socket.socket:
     """Connect to a socket that a starting QEMU is about to make."""
-    end = time.monotonic() + timeout_s
+    deadline = Deadline(timeout_s)
     while True:
         client = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
@@ -42,7 +42,7 @@ def connect_socket(path: Path, is_alive: Callable[[], bool], timeout_s: float) -
             client.close()
             if not is_alive():
                 raise ClosedError(f"{path.parent.name}: QEMU ended at its start") from error
-            if time.monotonic() > end:
+            if deadline.expired:
                 raise LabError(f"{path}: no connection within {timeout_s:.0f} s") from error
             time.sleep(0.01)
         else:
@@ -103,16 +103,20 @@ class LineClient:
     def ask(self, message: Mapping[str, Any], timeout_s: float) -> Message:
         """Send a request and wait for its reply."""
         number, future = self.send(message)
-        end = time.monotonic() + timeout_s
-        while (left := end - time.monotonic()) > 0:
-            try:
-                return future.result(min(left, LOOK_EVERY_S))
-            except FutureTimeout:
-                if left > LOOK_EVERY_S:
-                    self.check()
+        if self._wait(future, timeout_s):
+            return future.result()
         with self._lock:
             self._waiting.pop(number, None)
         raise SilentError(f"{self.name}: no answer within {timeout_s:.0f} s")
+
+    def _wait(self, reply: Future[Message], timeout_s: float) -> bool:
+        """Return whether the reply arrives within the limit."""
+        while timeout_s > LOOK_EVERY_S:
+            if completes(reply, LOOK_EVERY_S):
+                return True
+            self.check()
+            timeout_s -= LOOK_EVERY_S
+        return completes(reply, timeout_s)
 
     def check(self) -> None:
         """Raise SilentError if no reply can come any more. Called now and then in long waits."""
@@ -145,17 +149,25 @@ class Agent(LineClient):
         if self.pid is None:
             return
         _, future = self.send({"op": "ping"})
-        try:
-            pid = future.result(SILENCE_LIMIT_S)["pid"]
-        except FutureTimeout:
-            text = f"{self.name}: no answer to a ping within {SILENCE_LIMIT_S} s"
-            raise SilentError(text) from None
-        if pid != self.pid:
-            raise SilentError(f"{self.name}: began anew and knows nothing of what it was asked")
+        if not completes(future, SILENCE_LIMIT_S):
+            raise SilentError(f"{self.name}: no answer to a ping within {SILENCE_LIMIT_S} s")
+        if future.result()["pid"] != self.pid:
+            raise SilentError(f"{self.name}: was restarted, and has lost the request")
 
     def call(self, operation: str, timeout_s: float = 10, **arguments: Any) -> Message:
         """Do one operation; an error in the guest is a LabError here."""
-        reply = self.ask({"op": operation, **arguments}, timeout_s)
+        return self._checked(operation, self.ask({"op": operation, **arguments}, timeout_s))
+
+    def call_or_cancel(self, operation: str, timeout_s: float, **arguments: Any) -> Message:
+        """Like `call`, but cancel the operation at the limit and return its partial result."""
+        number, future = self.send({"op": operation, **arguments})
+        if not self._wait(future, timeout_s):
+            self.send({"op": "cancel", "request": number})
+            if not completes(future, CANCEL_LIMIT_S):
+                raise SilentError(f"{self.name}: no answer within {timeout_s:.0f} s")
+        return self._checked(operation, future.result())
+
+    def _checked(self, operation: str, reply: Message) -> Message:
         if "error" in reply:
             raise LabError(f"{self.name}: {operation}: {reply['error']}")
         return reply
@@ -166,16 +178,15 @@ class Monitor(LineClient):
 
     def __init__(self, name: str, client: socket.socket) -> None:
         self._events: list[Message] = []
-        self._changed = threading.Condition()
+        self._events_lock = threading.Lock()
         super().__init__(name, client)
         self.execute("qmp_capabilities")
 
     def on_event(self, message: Message) -> None:
         """Remember an event."""
         if "event" in message:
-            with self._changed:
+            with self._events_lock:
                 self._events.append(message)
-                self._changed.notify_all()
 
     def execute(self, command: str, /, timeout_s: float = 20, **arguments: Any) -> Any:
         """Run a command; underscores in the names of its arguments stand for dashes."""
@@ -193,7 +204,7 @@ class Monitor(LineClient):
 
     def count(self, event: str, **data: Any) -> int:
         """How many events of this kind have come."""
-        with self._changed:
+        with self._events_lock:
             return self._count(event, data)
 
     def _count(self, event: str, data: Mapping[str, Any]) -> int:
@@ -206,6 +217,5 @@ class Monitor(LineClient):
 
     def wait_event(self, event: str, more_than: int, timeout_s: float, **data: Any) -> None:
         """Wait until more events of a kind have come than there were."""
-        with self._changed:
-            if not self._changed.wait_for(lambda: self._count(event, data) > more_than, timeout_s):
-                raise LabError(f"{self.name}: no event {event} within {timeout_s:.0f} s")
+        if not poll(lambda: self.count(event, **data) > more_than, timeout_s):
+            raise LabError(f"{self.name}: no event {event} within {timeout_s:.0f} s")

@@ -14,6 +14,7 @@ from .host import LabError, build_once, digest, run_host, say
 from .image import Image, ensure_image
 from .lines import Monitor
 from .network import Segments
+from .progress import Deadline
 
 CAPABILITY = [{"capability": "x-ignore-shared", "state": True}]
 DEFAULT_MEMORY_MIB = 384
@@ -76,7 +77,7 @@ class Template:
 
 def wait_migration(monitor: Monitor, what: str, timeout_s: float = 60) -> None:
     """Wait until a save or a restore is complete."""
-    end = time.monotonic() + timeout_s
+    deadline = Deadline(timeout_s)
     while True:
         info: dict[str, Any] = monitor.execute("query-migrate")
         status = info.get("status")
@@ -84,7 +85,7 @@ def wait_migration(monitor: Monitor, what: str, timeout_s: float = 60) -> None:
             return
         if status in ("failed", "cancelled"):
             raise LabError(f"{what}: {status}: {info.get('error-desc', '')}")
-        if time.monotonic() > end:
+        if deadline.expired:
             raise LabError(f"{what}: {status} after {timeout_s:.0f} s")
         time.sleep(0.01)
 
