@@ -18,8 +18,9 @@ from pathlib import Path
 from typing import Any
 
 from . import server
-from .host import LabError, cache_dir, labs_dir
-from .template import DEFAULT_MEMORY_MIB
+from .host import LabError, cache_dir, labs_dir, require_host
+from .preflight import check_machine
+from .template import DEFAULT_MEMORY_MIB, ensure_template
 
 Arguments = argparse.Namespace
 
@@ -28,6 +29,17 @@ def do_up(arguments: Arguments) -> int:
     """Bring a lab up."""
     server.start(arguments.name, arguments.hosts, arguments.memory, arguments.deb)
     return do_list(arguments)
+
+
+def do_check(_arguments: Arguments) -> int:
+    check_machine()
+    require_host()
+    return 0
+
+
+def do_prepare(_arguments: Arguments) -> int:
+    ensure_template()
+    return 0
 
 
 def do_hold(arguments: Arguments) -> int:
@@ -230,7 +242,7 @@ def parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(prog="python -m tools.lab", description=__doc__)
     commands = top.add_subparsers(required=True, metavar="COMMAND")
 
-    default = os.environ.get("VASTSKY_LAB", "lab")
+    default = server.default_name()
 
     def command(name: str, do: Callable[[Arguments], int], text: str, *words: str) -> Any:
         made = commands.add_parser(name, help=text, description=text)
@@ -247,6 +259,8 @@ def parser() -> argparse.ArgumentParser:
         made.add_argument(
             "--deb", type=Path, nargs="+", action="extend", default=[], help="install"
         )
+    command("check", do_check, "check this machine, and install the programs that the lab needs")
+    command("prepare", do_prepare, "build the guest image and the template")
     command("list", do_list, "show the hosts")
     made = command("run", do_run, "run a command in a host", "host")
     made.add_argument("--timeout", type=float, default=60, help="seconds")

@@ -122,6 +122,9 @@ def do_put(request: Message) -> Message:
         with open(part, "rb") as handle:
             os.fsync(handle.fileno())
         os.rename(part, path)
+        folder = os.open(os.path.dirname(path) or ".", os.O_RDONLY)
+        os.fsync(folder)  # settings must survive a power cut
+        os.close(folder)
     return {}
 
 

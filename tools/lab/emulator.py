@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from .host import (
+    BUILD_LIMIT_S,
     LabError,
     build_once,
     cache_dir,
@@ -38,7 +39,8 @@ PORTS = 8
 KERNEL_OPTIONS = (
     "console=ttyS0 root=/dev/vda rw mitigations=off tsc=reliable no_timer_check nokaslr "
     "random.trust_cpu=on audit=0 apparmor=0 cgroup_disable=memory raid=noautodetect "
-    "net.ifnames=0 systemd.show_status=0 quiet panic=-1"
+    "net.ifnames=0 systemd.show_status=0 quiet panic=-1 norandmaps init_on_alloc=0 "
+    "randomize_kstack_offset=off cryptomgr.notests nowatchdog psi=0 lsm=capability"
 )
 
 
@@ -79,8 +81,6 @@ class Machine:
     image: Image
     root_disk: Path
     memory_mib: int
-    memory_file: Path | None
-    share_memory: bool
     nics: tuple[Nic, ...]
     accel: str
     incoming: bool = False
@@ -98,23 +98,29 @@ def ensure_emulator() -> Emulator:
     tree = build_once(
         "qemu",
         digest(SUITE, MIRROR, TREE_PACKAGES),
-        "unpacking QEMU 10 of Debian 13 (about 10 s, once)",
+        "unpacking QEMU 10 of Debian 13 (about 15 s, once)",
         unpack_tree,
     )
     root = tree / "tree"
-    libraries = root / LIBRARIES
-    loader = (str(libraries / "ld-linux-x86-64.so.2"), "--library-path", str(libraries))
     data = ("-L", str(root / "usr/share/qemu"), "-L", str(root / "usr/share/seabios"))
-    environment = {"QEMU_MODULE_DIR": str(libraries / "qemu")}
-    qemu = (*loader, str(root / "usr/bin/qemu-system-x86_64"))
+    environment = {"QEMU_MODULE_DIR": str(root / LIBRARIES / "qemu")}
+    qemu = (*loader(root), str(root / "usr/bin/qemu-system-x86_64"))
     version = run_host([*qemu, "--version"], env=environment).split()[3].decode()
-    return Emulator((*qemu, *data), (*loader, str(root / "usr/bin/qemu-img")), environment, version)
+    return Emulator(
+        (*qemu, *data), (*loader(root), str(root / "usr/bin/qemu-img")), environment, version
+    )
+
+
+def loader(root: Path) -> tuple[str, ...]:
+    """The prefix that runs a program of an unpacked Debian tree with that tree's libraries."""
+    libraries = root / LIBRARIES
+    return str(libraries / "ld-linux-x86-64.so.2"), "--library-path", str(libraries)
 
 
 def unpack_tree(work: Path) -> None:
     """Unpack QEMU and its libraries without installing them."""
     argv = ["mmdebstrap", "--variant=extract", "--quiet", f"--include={TREE_PACKAGES}"]
-    run_host([*argv, SUITE, work / "tree", MIRROR], timeout_s=600)
+    run_host([*argv, SUITE, work / "tree", MIRROR], timeout_s=BUILD_LIMIT_S)
     for name in ("usr/share/doc", "usr/share/man", "usr/share/locale"):
         shutil.rmtree(work / "tree" / name, ignore_errors=True)
 
@@ -204,25 +210,14 @@ def socket_arguments(folder: Path) -> list[str]:
     return arguments
 
 
-def memory_arguments(machine: Machine) -> list[str]:
-    """The guest's memory: a template's is a file, copies of it share that file's pages."""
-    backend = f"id=mem,size={machine.memory_mib}M"
-    if machine.memory_file is None:
-        kind = f"memory-backend-ram,{backend}"
-    else:
-        share = "on" if machine.share_memory else "off"
-        kind = f"memory-backend-file,{backend},share={share},mem-path={machine.memory_file}"
-    return ["-m", str(machine.memory_mib), "-object", kind]
-
-
 def command_line(emulator: Emulator, machine: Machine) -> list[str]:
     """QEMU's whole command line; the same for a template, a copy of it and a real boot."""
     arguments = [
         *emulator.prefix,
         "-nodefaults", "-no-user-config", "-display", "none", "-name", machine.folder.name,
         *accel_arguments(machine.accel),
-        "-smp", "1", *memory_arguments(machine),
-        "-machine", "q35,memory-backend=mem,usb=off,vmport=off,smbus=off,sata=off",
+        "-smp", "1", "-m", str(machine.memory_mib),
+        "-machine", "q35,usb=off,vmport=off,smbus=off,sata=off",
         *kernel_arguments(machine.image),
         *socket_arguments(machine.folder),
         "-blockdev", f"driver=qcow2,node-name=root,file.driver=file,file.filename="
@@ -264,8 +259,8 @@ def choose_accel(emulator: Emulator, image: Image) -> str:
     return accel
 
 
-def kvm_boots(emulator: Emulator, image: Image, limit_s: float = 15) -> bool:
-    """Boot the guest's kernel as far as its initrd under KVM."""
+def kvm_boots(emulator: Emulator, image: Image, limit_s: float = 5) -> bool:
+    """Boot the guest's kernel as far as its initrd under KVM. Emulation would meet the limit."""
     say("trying whether /dev/kvm boots the guest's kernel")
     arguments = [
         *emulator.prefix,

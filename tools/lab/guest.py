@@ -150,7 +150,6 @@ class Guest(DiskBay):
         """Boot from the guest's disks, as after a power cut. If that fails, the guest is off."""
         if self.is_running:
             raise LabError(f"{self.name} is running")
-        self.machine = replace(self.machine, memory_file=None)
         self._forget_bad()
         try:
             self._boot(timeout_s)

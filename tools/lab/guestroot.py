@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from .host import run_host
+from .host import BUILD_LIMIT_S, run_host
 
 SUITE = "trixie"
 MIRROR = "http://deb.debian.org/debian"
@@ -123,6 +123,19 @@ DeviceAllow=
 WatchdogSec=0
 """
 
+COLDPLUG_UNIT = """\
+# Events for terminals, ACPI objects and the like take a quarter of an emulated boot.
+[Service]
+ExecStart=
+ExecStart=udevadm trigger --action=add -s block -s nvme -s net -s virtio -s misc -s mem
+"""
+
+MASKED_GENERATORS = [
+    "debug", "getty", "gpt-auto", "hibernate-resume", "rc-local", "run", "ssh", "system-update",
+    "sysv", "tpm2",
+]  # fmt: skip
+"""They would run at every boot and every reload of systemd."""
+
 FILES: dict[str, str] = {
     "/etc/hostname": "template\n",
     "/etc/hosts": "127.0.0.1 localhost\n",
@@ -132,6 +145,7 @@ FILES: dict[str, str] = {
     "/etc/sysctl.d/90-lab.conf": "vm.overcommit_memory=1\nkernel.printk=4 4 1 7\n",
     "/etc/systemd/journald.conf.d/lab.conf": JOURNALD,
     "/etc/systemd/system/systemd-journald.service.d/lab.conf": JOURNALD_UNIT,
+    "/etc/systemd/system/systemd-udev-trigger.service.d/lab.conf": COLDPLUG_UNIT,
     "/etc/systemd/system.conf.d/lab.conf": "[Manager]\nDefaultTimeoutStopSec=30s\n",
     "/etc/systemd/system/vastsky-lab-net.service": NET_UNIT,
     "/etc/systemd/system/vastsky-lab-agent.service": AGENT_UNIT,
@@ -163,6 +177,8 @@ def add_lab_files(root: Path) -> None:
     write_file(root, "/usr/local/lib/vastsky-lab/agent.py", agent)
     write_file(root, "/usr/local/lib/vastsky-lab/net", NET_SCRIPT, 0o755)
     mask(root, MASKED)
+    for name in MASKED_GENERATORS:  # an empty file masks one: systemd.generator(7)
+        write_file(root, f"/etc/systemd/system-generators/systemd-{name}-generator", "")
     want(root, "multi-user.target", "vastsky-lab-net.service")
     want(root, "network-online.target", "vastsky-lab-net.service")
     want(root, "sysinit.target", "vastsky-lab-agent.service")
@@ -195,5 +211,5 @@ def unpack_modules(root: Path, release: str) -> None:
     """Unpack the kernel's compressed modules: emulated CPUs are slow at it."""
     modules = root / "usr/lib/modules" / release
     find = f"find {modules} -name '*.ko.xz' -print0 | xargs -0 -r -n 50 -P 4 xz -d"
-    run_host(["sh", "-c", find], timeout_s=300)
-    run_host(["depmod", "-b", root / "usr", release], timeout_s=60)
+    run_host(["sh", "-c", find], BUILD_LIMIT_S)
+    run_host(["depmod", "-b", root / "usr", release], BUILD_LIMIT_S)

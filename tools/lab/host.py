@@ -28,6 +28,9 @@ HOST_PACKAGES = {
     "/usr/share/keyrings/debian-archive-keyring.gpg": "debian-archive-keyring",
 }
 """A command or file that must be there, and the Debian package that has it."""
+BUILD_LIMIT_S = 3600
+"""For downloads and builds on this machine. apt detects a stalled download itself."""
+PROGRESS_INTERVAL_S = 15
 
 
 class LabError(Exception):
@@ -37,7 +40,25 @@ class LabError(Exception):
 def say(text: str) -> None:
     """Print one progress line for the person who waits."""
     stream = sys.__stderr__ or sys.stderr
-    print(f"lab: {text}", file=stream, flush=True)
+    print(f"lab: {text}\n", end="", file=stream, flush=True)
+
+
+@contextlib.contextmanager
+def progress(name: str, text: str) -> Iterator[None]:
+    """Announce a long step, and report periodically that it is still running."""
+    begun, finished = time.monotonic(), threading.Event()
+
+    def report() -> None:
+        while not finished.wait(PROGRESS_INTERVAL_S):
+            say(f"{name}: running for {time.monotonic() - begun:.0f} s")
+
+    say(f"{name}: {text}")
+    threading.Thread(target=report, daemon=True).start()
+    try:
+        yield
+    finally:
+        finished.set()
+    say(f"{name}: done in {time.monotonic() - begun:.0f} s")
 
 
 def cache_dir() -> Path:
@@ -89,10 +110,6 @@ def is_present(wanted: str) -> bool:
 
 def require_host(packages: Mapping[str, str] = HOST_PACKAGES) -> None:
     """Install with apt what is missing on this machine, and say so."""
-    if os.geteuid() != 0:
-        raise LabError("the lab needs root: it makes network namespaces and taps")
-    if not Path("/dev/net/tun").exists():
-        raise LabError("/dev/net/tun is missing: load the module tun")
     if not all(map(is_present, packages)):
         with locked(cache_dir() / "packages.lock"):  # apt refuses to run twice at a time
             _install_missing(packages)
@@ -106,9 +123,9 @@ def _install_missing(packages: Mapping[str, str]) -> None:
         raise LabError(f"install these first, this machine has no apt: {' '.join(missing)}")
     say(f"installing on this machine: {' '.join(missing)}")
     env = {"DEBIAN_FRONTEND": "noninteractive"}
-    run_host(["apt-get", "update", "-qq"], timeout_s=300, env=env)
+    run_host(["apt-get", "update", "-qq"], BUILD_LIMIT_S, env=env)
     install = ["apt-get", "install", "-y", "-qq", "--no-install-recommends", *missing]
-    run_host(install, timeout_s=900, env=env)
+    run_host(install, BUILD_LIMIT_S, env=env)
 
 
 def digest(*parts: str | bytes | Path) -> str:
@@ -159,14 +176,12 @@ def build_once(
     final = cache_dir() / f"{kind}-{key}"
     with locked(cache_dir() / f"{kind}-{key}.lock"):
         if not final.exists():
-            say(text)
-            begun = time.monotonic()
             work = cache_dir() / f"{kind}-{key}.tmp"
             shutil.rmtree(work, ignore_errors=True)
             work.mkdir()
-            make(work)
+            with progress(kind, text):
+                make(work)
             work.rename(final)
-            say(f"{kind}: done in {time.monotonic() - begun:.0f} s")
             prune_cache(kind, newest)
         os.utime(final)
     return final

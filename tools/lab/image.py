@@ -9,7 +9,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from . import guestroot
-from .host import LabError, build_once, digest, read_json, run_host, write_json
+from .host import (
+    BUILD_LIMIT_S,
+    LabError,
+    build_once,
+    digest,
+    read_json,
+    require_host,
+    run_host,
+    write_json,
+)
 
 ROOT_MIB = 2048
 INITRD_MODULES = ["failover", "net_failover", "virtio_net", "virtio_blk"]
@@ -45,12 +54,19 @@ class Image:
 
 def build_root(work: Path, packages: Sequence[str]) -> None:
     """Unpack and configure Debian's packages."""
+    require_host()
     argv = ["mmdebstrap", "--variant=minbase", "--quiet", f"--include={','.join(packages)}"]
     argv += [
         "--dpkgopt=path-exclude=/usr/share/locale/*",
         "--dpkgopt=path-exclude=/usr/share/doc/*",
+        "--dpkgopt=force-unsafe-io",
     ]
-    run_host([*argv, guestroot.SUITE, work / "root", guestroot.MIRROR], timeout_s=900)
+    # The lab builds its own initrd. INITRD=No makes initramfs-tools' kernel hook skip Debian's.
+    run_host(
+        [*argv, guestroot.SUITE, work / "root", guestroot.MIRROR],
+        BUILD_LIMIT_S,
+        env={"INITRD": "No"},
+    )
 
 
 def carve_kernel(image: bytes) -> bytes:
@@ -92,7 +108,7 @@ def copy_root(base: Path, work: Path) -> str:
     """A copy of the unpacked root to change, and beside it the kernel and the initrd that boot it;
     gives the kernel's release."""
     root = work / "root"
-    run_host(["cp", "-a", "--reflink=auto", base, root], timeout_s=300)
+    run_host(["cp", "-a", "--reflink=auto", base, root], BUILD_LIMIT_S)
     (kernel,) = (root / "boot").glob("vmlinuz-*")
     release = kernel.name.removeprefix("vmlinuz-")
     guestroot.unpack_modules(root, release)
@@ -115,7 +131,7 @@ def make_disk(root: Path, disk: Path) -> None:
     subprocess.run(["truncate", "-s", f"{ROOT_MIB}M", disk], check=True)
     features = "^metadata_csum,^64bit"
     make = ["mke2fs", "-q", "-t", "ext4", "-O", features, "-J", "size=16", "-m", "0"]
-    run_host([*make, "-d", root, disk], timeout_s=300)
+    run_host([*make, "-d", root, disk], BUILD_LIMIT_S)
     shutil.rmtree(root)
 
 
@@ -131,11 +147,12 @@ def ensure_image() -> Image:
     """The image for this version of the lab; built when it is not in the cache."""
     here = Path(__file__).parent
     key = digest(root_key(), here / "agent.py", here / "guestroot.py", here / "image.py")
+    root = ensure_root()
     golden = build_once(
         "golden",
         key,
-        "building guest image (about 20 s)",
-        lambda work: build_golden(ensure_root(), work),
+        "building the guest image (about 15 s, once)",
+        lambda work: build_golden(root, work),
     )
     release = str(read_json(golden / "image.json")["release"])
     return Image(key, golden / "vmlinux", golden / "initrd", golden / "golden.ext4", release)

@@ -25,7 +25,7 @@ from .template import DEFAULT_MEMORY_MIB, Template, copy_of, ensure_template, re
 MAX_GUESTS = 200
 EVIDENCE_LIMIT = 1 << 20
 EVIDENCE = {
-    "journal.txt": "journalctl -b --no-pager -o short-precise | tail -n 400",
+    "journal.txt": "journalctl -b --no-pager -o short-precise | tail -n 2000",
     "dmesg.txt": "dmesg | tail -n 400",
     "devices.txt": "dmsetup ls --tree; cat /proc/partitions; ls -l /dev/vastsky 2>&1",
     "processes.txt": "ps -eo pid,ppid,stat,wchan:20,etime,args | grep -v '\\]$'",
@@ -115,7 +115,7 @@ class Lab:
         except BaseException:
             self.down()
             raise
-        say(f"{self.name}: {len(wanted)} hosts up in {time.monotonic() - begun:.1f} s")
+        say(f"{len(wanted)} hosts up in {time.monotonic() - begun:.1f} s")
         return self
 
     def _claim(self) -> None:
@@ -138,8 +138,6 @@ class Lab:
             image=template.image,
             root_disk=copy_of(template, folder),
             memory_mib=template.memory_mib,
-            memory_file=template.memory,
-            share_memory=False,
             nics=self.segments.nics(number),
             accel=template.accel,
         )

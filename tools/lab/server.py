@@ -25,6 +25,10 @@ DEFAULT_HOSTS = "mgr1,head1,head2,store1:2,store2:2,store3:2"
 SOCKET = "control.sock"
 
 
+def default_name() -> str:
+    return os.environ.get("VASTSKY_LAB", "lab")
+
+
 def parse_hosts(text: str) -> dict[str, list[Disk]]:
     """Hosts as written by hand: `mgr1,store1:2,store2:3x512` (disks, and MiB of each)."""
     hosts: dict[str, list[Disk]] = {}
@@ -57,10 +61,10 @@ class Server:
             "down": self._down,
         }
 
-    def serve(self, path: Path) -> None:
+    def serve(self) -> None:
         """Take orders until one of them, or a signal, ends the lab."""
         with socket.socket(socket.AF_UNIX) as listener:
-            listener.bind(str(path))
+            listener.bind(str(self.lab.folder / SOCKET))
             listener.listen(64)
             listener.settimeout(0.5)
             while not self.ended.is_set():
@@ -155,7 +159,7 @@ def ask(name: str, order: Mapping[str, Any]) -> Message:
         try:
             client.connect(str(path))
         except (FileNotFoundError, ConnectionRefusedError):
-            raise LabError(f"no lab {name}: start it with: python -m tools.lab up") from None
+            raise LabError(f"no lab {name}: start it with: ./run lab up") from None
         with client.makefile("rwb") as stream:
             stream.write(json.dumps(order).encode() + b"\n")
             stream.flush()
@@ -181,23 +185,26 @@ def hold(name: str, hosts: str, memory_mib: int, debs: Sequence[Path]) -> None:
         lab.up(parse_hosts(hosts), debs)
         server = Server(lab)
         say("ready")
-        server.serve(lab.folder / SOCKET)
+        server.serve()
     finally:
         lab.down()
 
 
 def start(name: str, hosts: str, memory_mib: int, debs: Sequence[Path]) -> None:
     """Start the process that holds a lab and wait until the lab is ready."""
+    parse_hosts(hosts)
+    command = ["tools.lab", "hold", "--name", name, "--hosts", hosts, "--memory", str(memory_mib)]
+    detach(name, [*command, *(f"--deb={deb.resolve()}" for deb in debs)])
+
+
+def detach(name: str, command: Sequence[str]) -> None:
+    """Run a Python module in the background, and show its output until it serves this lab."""
     sweep()
     folder = labs_dir() / name
     if folder.exists():
-        raise LabError(f"lab {name} is there already: take it down, or choose another --name")
-    parse_hosts(hosts)
+        raise LabError(f"lab {name} is already running: ./run lab down --name {name} stops it")
     log = labs_dir() / f"{name}.log"
-    argv = [sys.executable, "-m", __package__, "hold", "--name", name]
-    argv += ["--hosts", hosts, "--memory", str(memory_mib)]
-    for deb in debs:
-        argv += ["--deb", str(deb.resolve())]
+    argv = [sys.executable, "-m", *command]
     with log.open("wb") as out:
         process = subprocess.Popen(
             argv, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True

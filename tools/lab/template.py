@@ -4,57 +4,35 @@ from __future__ import annotations
 
 import shutil
 import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from .emulator import Emulator, Machine, choose_accel, command_line, ensure_emulator
 from .guest import Guest
-from .host import LabError, build_once, digest, run_host, say
+from .host import LabError, build_once, cache_dir, digest, require_host, run_host
 from .image import Image, ensure_image
 from .lines import Monitor
 from .network import Segments
+from .preflight import check_machine
 from .progress import Deadline
 
-CAPABILITY = [{"capability": "x-ignore-shared", "state": True}]
 DEFAULT_MEMORY_MIB = 384
 
 MODULES = (
-    "nbd dm-mod dm-multipath dm-round-robin dm-queue-length dm-service-time dm-mirror dm-log "
-    "dm-region-hash dm-raid dm-delay dm-flakey dm-snapshot dm-thin-pool raid1 raid456 raid10 tls "
-    "loop iscsi_tcp target_core_mod iscsi_target_mod target_core_iblock configfs xfs nvme_tcp "
-    "nvmet_tcp"
+    "nbd dm-mod dm-multipath dm-round-robin dm-queue-length dm-mirror dm-thin-pool raid1 tls loop "
+    "iscsi_tcp target_core_mod iscsi_target_mod target_core_iblock configfs nvme_tcp nvmet_tcp"
 )
 
+# QEMU's translated code is not saved, so running programs here would only fill the page cache.
 WARM = f"""
 set -e
 systemctl is-system-running --wait || true
-for m in {MODULES}; do modprobe $m; done
+modprobe -a {MODULES}
 mountpoint -q /sys/kernel/config || mount -t configfs configfs /sys/kernel/config
-udevadm settle
-cat > /tmp/warm.py <<'END'
-import asyncio, concurrent.futures, ctypes, dataclasses, ipaddress, json, logging, sqlite3, ssl
-import tomllib, typing, uuid
-import click, cryptography.x509, dbus_next.aio, dbus_next.service, msgspec, pyudev, rich.console
-import rich.progress, rich.table, pyroute2, systemd.daemon, systemd.journal
-import cryptography.hazmat.primitives.asymmetric.ec, cryptography.hazmat.primitives.serialization
-ssl.create_default_context()
-asyncio.run(asyncio.sleep(0))
-END
-python3 /tmp/warm.py
-rm /tmp/warm.py
-systemctl start dbus polkit
-busctl list >/dev/null
-mdadm --version 2>/dev/null
-mdadm --detail --scan
-dmsetup version >/dev/null
-dmsetup ls >/dev/null
-qemu-storage-daemon --version >/dev/null
-smartctl --version >/dev/null
-nvme list >/dev/null
-dpkg -s systemd >/dev/null
-systemctl daemon-reload
-udevadm control --reload
 udevadm settle
 sync
 """
@@ -69,10 +47,12 @@ class Template:
     emulator: Emulator
     accel: str
     memory_mib: int
-    memory: Path
-    state: Path
-    overlay: Path
+    folder: Path
     packages: tuple[str, ...] = ()
+
+    @property
+    def state(self) -> Path:
+        return self.folder / "state"
 
 
 def wait_migration(monitor: Monitor, what: str, timeout_s: float = 60) -> None:
@@ -91,17 +71,19 @@ def wait_migration(monitor: Monitor, what: str, timeout_s: float = 60) -> None:
 
 
 def save(monitor: Monitor, state: Path) -> None:
-    """Stop the guest and write its devices' state; its memory is in its file already."""
+    """Stop the guest and write its memory and device state.
+
+    Copies load the memory instead of mapping the file: anonymous memory gets huge pages, which
+    makes emulation faster.
+    """
     monitor.execute("stop")
-    monitor.execute("migrate-set-capabilities", capabilities=CAPABILITY)
+    monitor.execute("migrate-set-parameters", max_bandwidth=1 << 40)
     monitor.execute("migrate", uri=f"file:{state}")
     wait_migration(monitor, "saving the template")
-    monitor.execute("quit")
 
 
 def restore(monitor: Monitor, state: Path) -> None:
-    """Load a saved guest's devices; the guest stays stopped."""
-    monitor.execute("migrate-set-capabilities", capabilities=CAPABILITY)
+    """Load a saved guest; the guest stays stopped."""
     monitor.execute("migrate-incoming", uri=f"file:{state}")
     wait_migration(monitor, "restoring the template")
 
@@ -112,65 +94,54 @@ def make_overlay(emulator: Emulator, backing: Path, kind: str, overlay: Path) ->
     run_host([*make, "-b", backing, overlay, "2048M"], env=emulator.environment)
 
 
-def build(work: Path, final: Path, image: Image, emulator: Emulator, accel: str, mib: int) -> None:
-    """Boot, warm and save one guest."""
-    disk = work / "disk.qcow2"
-    make_overlay(emulator, image.golden, "raw", disk)
-    segments = Segments(f"vastsky-lab-template-{final.name.rpartition('-')[2]}")
+@contextmanager
+def saved_guest(work: Path, base: Template, restored: bool) -> Iterator[Guest]:
+    """Boot or restore a guest on `disk.qcow2` of a cache entry, and save it there afterwards."""
+    segments = Segments(f"vastsky-lab-{work.stem}")
     segments.down()
     segments.up(1)
     machine = Machine(
-        folder=work,
-        image=image,
-        root_disk=disk,
-        memory_mib=mib,
-        memory_file=work / "memory",
-        share_memory=True,
-        nics=segments.nics(0),
-        accel=accel,
+        work, base.image, work / "disk.qcow2", base.memory_mib, segments.nics(0), base.accel
     )
-    guest = Guest("template", 0, machine, emulator, segments)
+    guest = Guest("template", 0, machine, base.emulator, segments)
     try:
-        begun = time.monotonic()
-        monitor = guest.start(incoming=False)
-        guest.connect_agent(300)
-        say(f"template: booted in {time.monotonic() - begun:.0f} s ({accel})")
+        monitor = guest.start(incoming=restored)
+        if restored:
+            restore(monitor, base.state)
+            monitor.execute("cont")
+        guest.connect_agent()
         guest.set_clock(time.time())
-        guest.run(WARM, timeout_s=600)
-        say(f"template: warm after {time.monotonic() - begun:.0f} s")
+        yield guest
         save(monitor, work / "state")
     except LabError as error:
         raise LabError(f"{error}\n{guest.last_words()}") from error
     finally:
         guest.kill()
         segments.down()
-    make_overlay(emulator, final / "disk.qcow2", "qcow2", work / "overlay.qcow2")
+    final = work.with_suffix("")
+    make_overlay(base.emulator, final / "disk.qcow2", "qcow2", work / "overlay.qcow2")
+
+
+def build(work: Path, template: Template) -> None:
+    """Boot, warm and save one guest."""
+    make_overlay(template.emulator, template.image.golden, "raw", work / "disk.qcow2")
+    with saved_guest(work, template, restored=False) as guest:
+        guest.run(WARM, timeout_s=300)
 
 
 def ensure_template(memory_mib: int = DEFAULT_MEMORY_MIB) -> Template:
     """The template for this lab and this much memory; made when it is not in the cache."""
-    emulator = ensure_emulator()
-    image = ensure_image()
+    check_machine()
+    require_host()
+    with ThreadPoolExecutor() as pool:
+        unpacking = pool.submit(ensure_emulator)
+        image, emulator = ensure_image(), unpacking.result()
     accel = choose_accel(emulator, image)
     key = template_key(emulator, image, accel, memory_mib)
-    final = build_once(
-        "template",
-        key,
-        f"making the template guest, {memory_mib} MiB, {accel} (about 60 s, once)",
-        lambda work: build(
-            work, work.with_name(f"template-{key}"), image, emulator, accel, memory_mib
-        ),
-    )
-    return Template(
-        key,
-        image,
-        emulator,
-        accel,
-        memory_mib,
-        final / "memory",
-        final / "state",
-        final / "overlay.qcow2",
-    )
+    template = Template(key, image, emulator, accel, memory_mib, cache_dir() / f"template-{key}")
+    text = "booting the template guest (about 25 s, once)"
+    build_once("template", key, text, lambda work: build(work, template))
+    return template
 
 
 def template_key(emulator: Emulator, image: Image, accel: str, memory_mib: int) -> str:
@@ -180,8 +151,6 @@ def template_key(emulator: Emulator, image: Image, accel: str, memory_mib: int) 
         image=image,
         root_disk=Path("/r"),
         memory_mib=memory_mib,
-        memory_file=Path("/m"),
-        share_memory=True,
         nics=Segments("n").nics(0),
         accel=accel,
     )
@@ -192,5 +161,5 @@ def template_key(emulator: Emulator, image: Image, accel: str, memory_mib: int) 
 def copy_of(template: Template, folder: Path) -> Path:
     """A fresh overlay on the template's disk, in a guest's folder."""
     disk = folder / "root.qcow2"
-    shutil.copyfile(template.overlay, disk)
+    shutil.copyfile(template.folder / "overlay.qcow2", disk)
     return disk
