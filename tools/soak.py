@@ -24,9 +24,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tools.cluster import writer as blocks
+from tools.cluster.checks import CheckError, require
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.cluster.copies import compare_copies
-from tools.cluster.narrator import DemoError, require
 from tools.lab.host import LabError
 from tools.lab.lab import Lab
 from vastskyd.model import views
@@ -173,7 +173,7 @@ class Chaos:
         self.cluster.online(BACK_LIMIT_S)
         try:
             eventually("all disks are used again", self._disks_online, BACK_LIMIT_S)
-        except DemoError:
+        except CheckError:
             self.say("\n".join(str(disk) for disk in self.cluster.hosts.disks()))
             raise
         for name, writer in self.writers.items():
@@ -346,7 +346,7 @@ class Chaos:
 
 
 def end(*_: object) -> None:
-    raise DemoError("ended from outside")
+    raise CheckError("ended from outside")
 
 
 def main() -> int:

@@ -31,7 +31,9 @@ def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
     Its guests run until the last test of this folder. Tests with guests of their own are in the
     subfolders."""
     with Lab() as lab:
-        yield make_cluster(lab, debs, rebuild_delay_s=REBUILD_DELAY_S, racks=RACKS)
+        yield make_cluster(
+            lab, debs, rebuild_delay_s=REBUILD_DELAY_S, racks=RACKS, generous_timeouts=True
+        )
 
 
 @contextmanager
@@ -51,12 +53,14 @@ def empty(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[None]:
     """What tests that make their own volumes begin with: there is none."""
     with lent(cluster, request):
         cluster.delete_all()
+        cluster.use_timeouts(generous=True)
         yield
 
 
 @pytest.fixture
 def rows(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[None]:
-    """What the rows of the fault matrix begin with."""
+    """What the rows of the fault matrix begin with. They measure the default timeouts."""
     with lent(cluster, request):
+        cluster.use_timeouts(generous=False)
         ensure_volumes(cluster)
         yield

@@ -13,10 +13,10 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+from tools.cluster.checks import CheckError
 from tools.cluster.cluster import LAYOUT, PAUSE_S, Cluster, Writer, eventually, within
 from tools.cluster.copies import compare_all_copies
 from tools.cluster.hosts import MANAGER
-from tools.cluster.narrator import DemoError
 from vastskyd.model import views
 from vastskyd.model.events import Event
 from vastskyd.model.units import parse_size
@@ -104,7 +104,7 @@ class Row:
         the new head's volume holds at the end."""
         result = self._old.result(SLACK * 20)
         if result.exit == 0:
-            raise DemoError(f"the writer on the old head was not ended: {result}")
+            raise CheckError(f"the writer on the old head was not ended: {result}")
 
     def comes_home(self, volume: str) -> None:
         """All that was acknowledged on either head is there; the volume is `HEAD`'s again."""
@@ -142,9 +142,9 @@ class Row:
 
         try:
             within("status and events say it", all_said, limit_s)
-        except DemoError as error:
+        except CheckError as error:
             said = "\n".join(self.problems())
-            raise DemoError(f"{error}: {missing}; status says:\n{said}") from None
+            raise CheckError(f"{error}: {missing}; status says:\n{said}") from None
         self.measured["said_after_s"] = round(time.monotonic() - self._struck_s, 1)
         self.cluster_journal_has(events)
 
@@ -156,7 +156,7 @@ class Row:
     def said_ever(self, events: Sequence[str]) -> None:
         kinds = {event.kind for event in self._all_events()}
         if not set(events) <= kinds:
-            raise DemoError(f"of {events} only {kinds} were told")
+            raise CheckError(f"of {events} only {kinds} were told")
 
     def local_status_says(self, host: str, pattern: str, noticed_after_s: float = 8.0) -> None:
         """`vastskyctl status` of a host that knows no more than itself."""
@@ -170,8 +170,8 @@ class Row:
 
         try:
             within(f"{host} says {pattern}", is_so, SLACK * (noticed_after_s + SAY_S))
-        except DemoError as error:
-            raise DemoError(f"{error}: it says:\n{said}") from None
+        except CheckError as error:
+            raise CheckError(f"{error}: it says:\n{said}") from None
 
     def cluster_journal_has(self, events: Sequence[str]) -> None:
         """The manager's journal, by its fields. journald may take a moment to write them."""

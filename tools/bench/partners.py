@@ -17,7 +17,6 @@ from tools.bench.data_path import DISK_BYTES_S, DISK_REQUESTS_S
 from tools.bench.jobs import JOBS, SMALL_FILES, Counts, Job, counts, stop_daemons
 from tools.cluster.cluster import eventually, unite
 from tools.cluster.hosts import MIB, Hosts
-from tools.cluster.narrator import Narrator
 from tools.lab.download import download
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
@@ -71,7 +70,7 @@ def _real(guest: Guest, disk: str) -> str:
 
 
 def volumes(lab: Lab) -> dict[str, str]:
-    hosts = Hosts(lab, Narrator(), heads=(HEAD,), stores=(STORE,))
+    hosts = Hosts(lab, heads=(HEAD,), stores=(STORE,))
     unite(hosts, OURS)
     head = lab[HEAD]
     options = {name: f"--copies 2 {how}" for name, (_, how) in TWICE.items()}
@@ -168,7 +167,7 @@ def slow_disks(lab: Lab, bytes_s: int, requests_s: int) -> None:
 def run(debs: Sequence[Path], rounds: int, build: Path) -> None:
     drbd_utils = download("drbd-utils", build)
     with Lab() as lab:
-        hosts = Hosts(lab, Narrator())
+        hosts = Hosts(lab)
         lab.up(PLAN, debs=debs, prepare=hosts.put_programs)
         made = volumes(lab)
         stop_daemons(lab)

@@ -13,11 +13,20 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tools.cluster.hosts import DISKS, MANAGER, PROGRAMS, Hosts
-from tools.cluster.narrator import DemoError, Narrator, require
+from tools.cluster.checks import CheckError, require
+from tools.cluster.hosts import (
+    DISKS,
+    GENEROUS_TIMEOUTS,
+    MANAGER,
+    PROGRAMS,
+    SETTINGS_FILE,
+    TIMEOUTS_FILE,
+    Hosts,
+)
 from tools.lab.guest import CommandError, Guest, Result
 from tools.lab.host import LabError
 from tools.lab.lab import Lab
+from tools.lab.progress import CLOCK, completes
 from vastskyd.model import requests, views
 from vastskyd.model.records import AttachmentState
 
@@ -42,15 +51,16 @@ rebuild_delay_s = {rebuild_delay_s}
 
 
 def eventually(what: str, check: Callable[[], Any], limit_s: float) -> Any:
-    """Asks until the answer is true, for as long as that may take where all is slow. What is
-    promised to come in time is asked `within` it."""
-    return within(what, check, limit_s * PATIENCE)
+    """Polls until the result is true. The limit only detects a hang: it runs on the lab's clock."""
+    return within(what, check, limit_s * PATIENCE, CLOCK.now_s)
 
 
-def within(what: str, check: Callable[[], Any], limit_s: float) -> Any:
-    """A command that fails meanwhile is no answer; DemoError names what did not come, and the last
-    thing that went wrong."""
-    end = time.monotonic() + limit_s
+def within(
+    what: str, check: Callable[[], Any], limit_s: float, now_s: Callable[[], float] = time.monotonic
+) -> Any:
+    """Polls for something that is promised within an elapsed time. A failed command counts as a
+    false result; the CheckError includes the last such failure."""
+    end = now_s() + limit_s
     last = ""
     while True:
         try:
@@ -59,8 +69,8 @@ def within(what: str, check: Callable[[], Any], limit_s: float) -> Any:
             answer, last = None, str(error)
         if answer:
             return answer
-        if time.monotonic() > end:
-            raise DemoError(f"not within {limit_s:.0f} s: {what}\n{last}")
+        if now_s() > end:
+            raise CheckError(f"not within {limit_s:.0f} s: {what}\n{last}")
         time.sleep(POLL_S)
 
 
@@ -72,7 +82,7 @@ def exposure(guest: Guest, unit: str) -> float:
 
 
 class Writer:
-    """The demo's writer on a host; it may be begun again after the host came back."""
+    """Runs writer.py on a host. It can be started again after a reboot."""
 
     def __init__(
         self,
@@ -134,7 +144,7 @@ class Writer:
         """It runs still: an I/O error would have ended it."""
         if self._running is not None and self._running.done():
             result = self._running.result()
-            raise DemoError(f"the writer ended: {result.stdout}{result.stderr}")
+            raise CheckError(f"the writer ended: {result.stdout}{result.stderr}")
 
     def count(self) -> int:
         """The blocks acknowledged so far."""
@@ -161,7 +171,8 @@ class Writer:
         require(self._running is not None, "there is no writer to stop")
         assert self._running is not None
         self.guest.run(f"touch {self._stop}")
-        summary: dict[str, float] = json.loads(self._running.result(120).stdout)
+        require(completes(self._running, 120), "the writer does not stop")
+        summary: dict[str, float] = json.loads(self._running.result().stdout)
         return summary
 
     def lost_power(self) -> None:
@@ -171,7 +182,7 @@ class Writer:
                 self._running.result(30)
             except LabError:
                 return
-            raise DemoError("the writer ended by itself before its host lost its power")
+            raise CheckError("the writer ended by itself before its host lost its power")
 
     def verify(self, guest: Guest | None = None) -> None:
         """Every acknowledged block is there, read by `guest` or where it was written."""
@@ -207,7 +218,7 @@ class Cluster:
     # --- asking
 
     def ctl(self, words: str, timeout_s: float = 60) -> Result:
-        return self.lab[MANAGER].run(f"vastskyctl {words}", timeout_s)
+        return self.lab[self.hosts.manager].run(f"vastskyctl {words}", timeout_s)
 
     def volume(self, name: str) -> views.VolumeView:
         return self.hosts.volume(name)
@@ -251,8 +262,8 @@ class Cluster:
 
         try:
             eventually(f"volume {volume} is {health}", is_so, limit_s)
-        except DemoError as error:
-            raise DemoError(f"{error}; it was {seen}") from None
+        except CheckError as error:
+            raise CheckError(f"{error}; it was {seen}") from None
 
     def attached(self, volume: str, limit_s: float = 90) -> None:
         """By the records, and there is its device."""
@@ -289,8 +300,8 @@ class Cluster:
 
         try:
             eventually("every host is clean", is_so, limit_s)
-        except DemoError as error:
-            raise DemoError(f"{error}: {left}") from None
+        except CheckError as error:
+            raise CheckError(f"{error}: {left}") from None
 
     def mend(self) -> None:
         """What a test that failed has left broken: hosts, links and disks are there again."""
@@ -391,9 +402,21 @@ class Cluster:
 
     def put_settings(self, text: str) -> None:
         """All that is set besides the defaults, at once."""
-        manager = self.lab[MANAGER]
-        manager.put("/etc/vastsky/vastskyd.toml.d/lab.toml", text.encode())
+        manager = self.lab[self.hosts.manager]
+        manager.put(SETTINGS_FILE, text.encode())
         manager.run("systemctl reload vastskyd", 60)
+
+    def use_timeouts(self, *, generous: bool) -> None:
+        """Switches between the default and the generous timeouts, which takes a restart."""
+        wanted = GENEROUS_TIMEOUTS if generous else b""
+
+        def switch(guest: Guest) -> None:
+            guest.put(TIMEOUTS_FILE, wanted)
+            guest.run("systemctl restart vastskyd", 180)
+
+        if outdated := [name for name in self.all if self[name].get(TIMEOUTS_FILE) != wanted]:
+            self.hosts.each(switch, outdated)
+            self.online()
 
     def cut_off(self, name: str, other: str) -> None:
         """These two hosts do not hear each other; all others hear both."""
@@ -449,10 +472,11 @@ def make_cluster(
     disk_mib: int = 96,
     rebuild_delay_s: int = 30,
     racks: Mapping[str, str] | None = None,
+    generous_timeouts: bool = False,
 ) -> Cluster:
     """Brings the lab up and makes a cluster of it."""
-    hosts = Hosts(lab, Narrator(), heads, stores)
-    hosts.up(disk_mib, debs, SETTINGS.format(rebuild_delay_s=rebuild_delay_s))
+    hosts = Hosts(lab, heads, stores)
+    hosts.up(disk_mib, debs, SETTINGS.format(rebuild_delay_s=rebuild_delay_s), generous_timeouts)
     cluster = Cluster(lab, hosts)
     # Release 0.2.0 has no such option, and is upgraded in one of the tests.
     transport = "" if TRANSPORT == "nbd" else f" --transport {TRANSPORT}"

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from tools.cluster import writer
+from tools.cluster.checks import require
 from tools.cluster.hosts import MIB, Hosts
-from tools.cluster.narrator import require
 from vastskyd.model.segment_layout import GUARD_BYTES, guarded_length
 
 Array = dict[str, Any]  # as evidence.py tells of it

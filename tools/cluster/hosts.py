@@ -1,16 +1,14 @@
-"""The demo's five hosts, and how it speaks to them: vastskyctl, the writer, the evidence."""
+"""Runs vastskyctl, busctl and the verification programs on the hosts of a lab."""
 
 import json
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
-from concurrent.futures import Future
 from pathlib import Path
 from typing import Any, TypeVar
 
 import msgspec
 
-from tools.cluster.narrator import Narrator
-from tools.lab.guest import Disk, Guest, Result
+from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
 from vastskyd.dbus.interfaces import MANAGER as MANAGER_INTERFACE
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
@@ -25,11 +23,15 @@ HEADS = ("head1", "head2")
 MANAGER = "head1"
 DISKS = ("nvme0", "nvme1")
 
-PROGRAMS = "/run/vastsky-demo"  # a tmpfs: the notes must not be on what is tested
-NOTES = f"{PROGRAMS}/notes"
-STOP = f"{PROGRAMS}/stop"
-SLOTS = 2048
-WRITER_LIMIT_S = 900
+PROGRAMS = "/run/vastsky-lab"
+SETTINGS_FILE = "/etc/vastsky/vastskyd.toml.d/lab.toml"
+TIMEOUTS_FILE = "/etc/vastsky/vastskyd.toml.d/lab-timeouts.toml"
+GENEROUS_TIMEOUTS = b"""\
+[timeouts]
+dead_after_s = 30
+leg_timeout_s = 30
+"""
+"""For tests that are not about timing: a guest that is short of CPU must not count as dead."""
 
 # By the shell: it is asked often, and Python takes a second to start in an emulated guest.
 LEFTOVERS = """\
@@ -49,34 +51,29 @@ class Hosts:
     def __init__(
         self,
         lab: Lab,
-        narrator: Narrator,
         heads: tuple[str, ...] = HEADS,
         stores: tuple[str, ...] = STORES,
     ) -> None:
         self.lab = lab
         self.heads = heads
         self.stores = stores
-        self.terminal = MANAGER
-        """Where the operator sits, once the cluster is made: any of its hosts will do."""
-        self._narrator = narrator
+        self.manager = heads[0]
 
-    def up(self, disk_mib: int, debs: Sequence[Path], settings: str) -> None:
-        """All hosts, each with the packages installed and vastskyd started by it; the settings are
-        the manager's, who decides by them."""
+    def up(self, disk_mib: int, debs: Sequence[Path], settings: str, generous: bool) -> None:
+        """Starts all hosts, with the packages installed and vastskyd running."""
         plan: dict[str, list[Disk]] = {name: [] for name in self.heads}
         plan |= {name: [Disk(disk, disk_mib * MIB) for disk in DISKS] for name in self.stores}
+        self.lab.up(plan, debs, lambda guest: self.prepare(guest, settings, generous))
 
-        def prepare(guest: Guest) -> None:
-            self.put_programs(guest)
-            if guest.name == MANAGER:
-                guest.run("mkdir -p /etc/vastsky/vastskyd.toml.d")
-                guest.put("/etc/vastsky/vastskyd.toml.d/lab.toml", settings.encode())
-
-        self.lab.up(plan, debs=debs, prepare=prepare)
+    def prepare(self, guest: Guest, settings: str = "", generous: bool = True) -> None:
+        """Configures a host before vastskyd starts. Only the manager gets the `settings`."""
+        self.put_programs(guest)
+        guest.put(TIMEOUTS_FILE, GENEROUS_TIMEOUTS if generous else b"")
+        if guest.name == self.manager:
+            guest.put(SETTINGS_FILE, settings.encode())
 
     def put_programs(self, guest: Guest) -> None:
         """After each boot: they are on a tmpfs."""
-        guest.run(f"mkdir -p {PROGRAMS}")
         for name in ("writer.py", "evidence.py"):
             guest.put(f"{PROGRAMS}/{name}", (HERE / name).read_bytes())
 
@@ -89,9 +86,9 @@ class Hosts:
 
     # --- vastskyctl
 
-    def ask(self, answer: type[A], words: str, host: str = MANAGER, timeout_s: float = 60) -> A:
+    def ask(self, answer: type[A], words: str, host: str = "", timeout_s: float = 60) -> A:
         """What a program gets: the answer as its type."""
-        said = self.lab[host].run(f"vastskyctl {words} --json", timeout_s).stdout
+        said = self.lab[host or self.manager].run(f"vastskyctl {words} --json", timeout_s).stdout
         return msgspec.json.decode(said, type=answer)
 
     def look(self, answer: type[A], method: str, **options: str) -> A:
@@ -104,18 +101,10 @@ class Hosts:
 
     def _call(self, answer: type[A], method: str, options: Mapping[str, str]) -> A:
         command = busctl_call(method, options)
-        found = busctl_answer(method, self.lab[self.terminal].run(command, 70).stdout)
+        found = busctl_answer(method, self.lab[self.manager].run(command, 70).stdout)
         if not isinstance(found, answer):
             raise TypeError(f"{method} gives {type(found).__name__}")
         return found
-
-    def type(self, words: str, host: str = "", timeout_s: float = 60) -> None:
-        """What a person types and sees."""
-        self.shell(f"vastskyctl {words}", host or self.terminal, timeout_s)
-
-    def shell(self, command: str, host: str = MANAGER, timeout_s: float = 60) -> None:
-        result = self.lab[host].run(command, timeout_s)
-        self._narrator.typed(host, command, result.stdout)
 
     # --- the cluster
 
@@ -164,35 +153,7 @@ class Hosts:
     def volume(self, name: str) -> views.VolumeView:
         return self.look(views.VolumeList, "ListVolumes", volume=name).volumes[0]
 
-    # --- the writer and the evidence
-
-    def start_writer(self, host: str, path: str, size: int) -> Future[Result]:
-        """It writes until `stop_writer`."""
-        command = (
-            f"rm -f {STOP} {NOTES}; exec python3 {PROGRAMS}/writer.py write"
-            f" --notes {NOTES} --stop {STOP} --slots {SLOTS} --size {size} {path}"
-        )
-        return self.lab[host].begin(command, timeout_s=900)
-
-    def stop_writer(self, host: str, writer: Future[Result]) -> dict[str, float]:
-        self.lab[host].run(f"touch {STOP}")
-        answer: dict[str, float] = json.loads(writer.result(120).stdout)
-        return answer
-
-    def written(self, host: str) -> dict[str, float]:
-        """So far."""
-        answer: dict[str, float] = json.loads(
-            self.lab[host].run(f"python3 {PROGRAMS}/writer.py show --notes {NOTES}").stdout
-        )
-        return answer
-
-    def verify(self, host: str, path: str) -> dict[str, Any]:
-        command = f"python3 {PROGRAMS}/writer.py verify --notes {NOTES} --slots {SLOTS} {path}"
-        result = self.lab[host].run(command, timeout_s=180, check=False)
-        if result.exit not in (0, 1) or not result.stdout:
-            self.lab[host].run(command, timeout_s=180)  # says what is wrong
-        answer: dict[str, Any] = json.loads(result.stdout)
-        return answer
+    # --- the evidence
 
     def leftovers(self, host: str) -> list[str]:
         """All that a volume could have left behind there, and what is there of volumes."""
@@ -201,16 +162,6 @@ class Hosts:
     def evidence(self, host: str, *words: str, timeout_s: float = 180) -> Any:
         command = f"python3 {PROGRAMS}/evidence.py {shlex.join(words)}"
         return json.loads(self.lab[host].run(command, timeout_s).stdout)
-
-    # --- when it went wrong
-
-    def save_journals(self, directory: Path) -> None:
-        directory.mkdir(parents=True, exist_ok=True)
-        for name, guest in self.lab.guests.items():
-            if guest.is_running:
-                said = guest.run("journalctl -b --no-pager -n 2000", 30, check=False).stdout
-                (directory / f"{name}.journal").write_text(said)
-            (directory / f"{name}.console").write_text(guest.console())
 
 
 def busctl_call(method: str, options: Mapping[str, str]) -> str:

@@ -1,1 +1,1 @@
-"""The demo: what a person can see of vastskyd in two minutes, checked as strictly as a test."""
+"""The demo: a replicated volume survives a power cut, on real kernels."""

@@ -1,54 +1,45 @@
-"""What the person at the terminal reads."""
+"""Prints the demo's steps, commands and results."""
 
 import sys
+import textwrap
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 
-PAUSE_S = 0.5
-
-
-class DemoError(Exception):
-    """Something was not as promised."""
+COLUMNS = 100
+INDENT = "    "
 
 
 class Narrator:
-    """Titles with the time since the beginning, and lines below them."""
-
     def __init__(self) -> None:
         self._begun = time.monotonic()
         self._steps = 0
+        self._verified: list[str] = []
         self._bold = ("\033[1m", "\033[0m") if sys.stdout.isatty() else ("", "")
 
-    def seconds(self) -> float:
-        return time.monotonic() - self._begun
-
-    @contextmanager
-    def step(self, title: str) -> Iterator[None]:
-        self._steps += 1
+    def heading(self, title: str) -> None:
+        minutes, seconds = divmod(round(time.monotonic() - self._begun), 60)
         on, off = self._bold
-        print(f"\n[{self.seconds():6.1f} s] {on}{self._steps}. {title}{off}", flush=True)
-        yield
+        print(f"\n[{minutes}:{seconds:02}] {on}{title}{off}", flush=True)
 
-    def line(self, said: str) -> None:
-        print(f"             {said}", flush=True)
+    def step(self, title: str) -> None:
+        self._steps += 1
+        self.heading(f"{self._steps}. {title}")
 
-    def typed(self, host: str, command: str, output: str) -> None:
-        """A command and what it answered, as on a terminal of that host."""
-        self.line(f"{host}# {command}")
-        for each in output.rstrip().splitlines():
-            self.line(f"  {each}")
+    def lines(self, text: str) -> None:
+        for line in text.rstrip().splitlines():
+            wrapped = textwrap.fill(
+                line,
+                COLUMNS,
+                initial_indent=INDENT,
+                subsequent_indent=2 * INDENT,
+                break_on_hyphens=False,
+            )
+            print(wrapped, flush=True)
 
+    def verified(self, fact: str) -> None:
+        """Prints the result of a check, and keeps it for the summary."""
+        self._verified.append(f"ok: {fact}")
+        self.lines(self._verified[-1])
 
-def require(holds: bool, otherwise: str) -> None:
-    if not holds:
-        raise DemoError(otherwise)
-
-
-def wait_until(what: str, check: Callable[[], bool], limit_s: float) -> None:
-    """Asks again and again; DemoError names what did not come."""
-    end = time.monotonic() + limit_s
-    while not check():
-        if time.monotonic() > end:
-            raise DemoError(f"not within {limit_s:.0f} s: {what}")
-        time.sleep(PAUSE_S)
+    def summary(self) -> None:
+        self.heading("Verified on real kernels")
+        self.lines("\n".join(self._verified))

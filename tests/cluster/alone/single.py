@@ -6,8 +6,7 @@ from pathlib import Path
 
 from tools.cluster.cluster import SETTINGS, Cluster, eventually
 from tools.cluster.hosts import MANAGER, MIB, Hosts
-from tools.cluster.narrator import Narrator
-from tools.lab.guest import Disk, Guest
+from tools.lab.guest import Disk
 from tools.lab.lab import Lab
 from vastskyd.model import views
 
@@ -36,17 +35,11 @@ class Single(Cluster):
     @classmethod
     def made(cls, lab: Lab, debs: tuple[Path, ...], others: tuple[str, ...] = OTHERS) -> Single:
         """By the commands of the README. The `others` run, and belong to no cluster yet."""
-        hosts = Hosts(lab, Narrator(), heads=(ONE,), stores=())
+        hosts = Hosts(lab, heads=(ONE,), stores=())
         plan = {ONE: [Disk(name, DISK_BYTES) for name in (*WHOLE, PARTED)]}
         plan |= {name: [Disk("nvme0", 2 * DISK_BYTES)] for name in others}
-
-        def prepare(guest: Guest) -> None:
-            hosts.put_programs(guest)
-            guest.run("mkdir -p /etc/vastsky/vastskyd.toml.d")
-            settings = SETTINGS.format(rebuild_delay_s=REBUILD_DELAY_S)
-            guest.put("/etc/vastsky/vastskyd.toml.d/lab.toml", settings.encode())
-
-        lab.up(plan, debs=debs, prepare=prepare)
+        settings = SETTINGS.format(rebuild_delay_s=REBUILD_DELAY_S)
+        lab.up(plan, debs, lambda guest: hosts.prepare(guest, settings))
         single = cls(lab, hosts)
         partition = single._make_partition()
         single._make_file()

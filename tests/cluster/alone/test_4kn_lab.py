@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tools.cluster.cluster import SETTINGS, eventually
+from tools.cluster.hosts import Hosts
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
 
@@ -27,13 +28,8 @@ def lab(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Lab]:
     with Lab() as lab:
         plan = {name: [Disk("k", 96 * MIB, sector_bytes=4096)] for name in (ONE, *OTHERS)}
         plan["store1"].append(Disk("p", 256 * MIB))
-
-        def prepare(guest: Guest) -> None:
-            guest.run("mkdir -p /etc/vastsky/vastskyd.toml.d")
-            settings = SETTINGS.format(rebuild_delay_s=30).encode()
-            guest.put("/etc/vastsky/vastskyd.toml.d/lab.toml", settings)
-
-        lab.up(plan, debs=debs, prepare=prepare)
+        hosts, settings = Hosts(lab, heads=(ONE,)), SETTINGS.format(rebuild_delay_s=30)
+        lab.up(plan, debs, lambda guest: hosts.prepare(guest, settings))
         guest = lab[ONE]
         both = {
             name: f"--address {lab[name].address('A')} --address {lab[name].address('B')}"

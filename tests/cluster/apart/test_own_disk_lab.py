@@ -6,7 +6,6 @@ import pytest
 
 from tools.cluster.cluster import Cluster, Writer, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts
-from tools.cluster.narrator import Narrator
 from tools.lab.disks import Disk
 from tools.lab.lab import Lab
 
@@ -18,9 +17,9 @@ DISK = "nvme0"
 
 def start(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
     """Makes a cluster of three hosts, each with all roles and a disk."""
-    hosts = Hosts(lab, Narrator(), heads=(MANAGER,), stores=OTHERS)
+    hosts = Hosts(lab, heads=(MANAGER,), stores=OTHERS)
     plan = {name: [Disk(DISK, 256 * MIB)] for name in (MANAGER, *OTHERS)}
-    lab.up(plan, debs=debs, prepare=hosts.put_programs)
+    lab.up(plan, debs=debs, prepare=hosts.prepare)
     unite(hosts, DISK)
     return Cluster(lab, hosts)
 
