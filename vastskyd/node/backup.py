@@ -204,15 +204,18 @@ def _opened(source: IO[bytes]) -> Iterator[tarfile.TarFile]:
     """Opens an archive, compressed or not. At the end gzip's checksum is compared, which tarfile
     leaves out."""
     buffered = io.BufferedReader(source)  # type: ignore[type-var]  # has what is needed of a raw one
-    if buffered.peek(2)[:2] != _GZIP:
-        with tarfile.open(fileobj=buffered, mode="r|*") as archive:
-            yield archive
-        return
-    with gzip.GzipFile(fileobj=buffered) as plain:
-        with tarfile.open(fileobj=plain, mode="r|") as archive:
-            yield archive
-        if len(plain.read(_FILE_MAX_BYTES)) == _FILE_MAX_BYTES:
-            raise DamagedError("there is more behind the archive")
+    try:
+        if buffered.peek(2)[:2] != _GZIP:
+            with tarfile.open(fileobj=buffered, mode="r|*") as archive:
+                yield archive
+            return
+        with gzip.GzipFile(fileobj=buffered) as plain:
+            with tarfile.open(fileobj=plain, mode="r|") as archive:
+                yield archive
+            if len(plain.read(_FILE_MAX_BYTES)) == _FILE_MAX_BYTES:
+                raise DamagedError("there is more behind the archive")
+    finally:
+        buffered.detach()  # or its finalizer would close the caller's file
 
 
 def _contents(
