@@ -2,8 +2,12 @@
 
 import os
 import shutil
+from pathlib import Path
 
 import pytest
+
+CAP_IPC_LOCK = 14
+CAP_SYS_ADMIN = 21
 
 # Debian leaves these out of the PATH of users other than root.
 _SYSTEM_PATH = "/usr/sbin:/sbin"
@@ -20,3 +24,11 @@ def require_program(name: str, package: str) -> str:
 def require_root(purpose: str) -> None:
     if os.geteuid() != 0:
         pytest.skip(f"needs root to {purpose}")
+
+
+def require_capability(number: int, purpose: str) -> None:
+    """Root in an unprivileged container lacks most capabilities."""
+    require_root(purpose)
+    effective = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
+    if not int(effective, 16) >> number & 1:
+        pytest.skip(f"needs a privileged container to {purpose}")

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.requirements import require_program
+
 TOP = Path(__file__).resolve().parents[1]
 PAGES = sorted([TOP / "README.md", *(TOP / "docs").rglob("*.md")])
 GENERATOR = "/usr/lib/systemd/system-generators/systemd-fstab-generator"
@@ -32,6 +34,7 @@ def test_the_device_wants_its_mount(tmp_path: Path, line: str) -> None:
     places = [tmp_path / name for name in ("normal", "early", "late")]
     for place in places:
         place.mkdir()
+    require_program(GENERATOR, "systemd")
     subprocess.run([GENERATOR, *places], check=True, env=os.environ | {"SYSTEMD_FSTAB": str(fstab)})
     device = line.split(maxsplit=1)[0].removeprefix("/").replace("/", "-")
     assert (places[0] / f"{device}.device.wants/srv-data.mount").is_symlink()

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.requirements import require_root
 from vastskyd.config.system_paths import start_hint
 from vastskyd.node.systemd import _is_journal
 
@@ -36,8 +37,7 @@ def test_only_the_journals_own_stream_is_the_journal(
 
 
 def test_who_is_not_root_is_told_so() -> None:
-    if os.geteuid() != 0:
-        pytest.fail("this test changes its user: run it as root")
+    require_root("change to another user")
     done = subprocess.run(
         [sys.executable, "-c", AS_NOBODY], capture_output=True, text=True, check=False,
         env=os.environ | {"JOURNAL_STREAM": "1:2"},

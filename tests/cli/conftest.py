@@ -13,11 +13,12 @@ from click.testing import CliRunner, Result
 
 from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.private_bus import private_bus
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.cli.main import main
 from vastskyd.dbus.server import serve
 
 Run = Callable[..., Result]
-START_S = 10
+START_S = HANG_LIMIT_S
 
 
 def runner() -> CliRunner:
@@ -77,10 +78,11 @@ def run(cluster: FakeCluster) -> Run:
 
 @pytest.fixture(autouse=True)
 def soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Shortens all pauses."""
+    """Shortens all pauses, and lifts the time limit of completion."""
     monkeypatch.setattr("vastskyd.cli.job_wait.PAUSE_S", 0.01)
     monkeypatch.setattr("vastskyd.cli.job_wait.PATIENCE_S", 0.0)
     monkeypatch.setattr("vastskyd.dbus.object_sync.FIRST_LOOK_S", 3600.0)  # no requests of its own
     monkeypatch.setattr("vastskyd.dbus.job_objects.PAUSE_S", 0.01)
     monkeypatch.setattr("vastskyd.dbus.job_objects.RETRY_S", 0.01)
+    monkeypatch.setattr("vastskyd.cli.completion.LIMIT_S", HANG_LIMIT_S)
     monkeypatch.setenv("TZ", "UTC")

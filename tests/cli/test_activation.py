@@ -5,17 +5,19 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from tests.cli.conftest import answering, runner
 from tests.cli.test_commands import as_program
 from tests.dbus.private_bus import private_bus
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.cli.main import main
 from vastskyd.dbus.object_paths import BUS_NAME
 
 START_TIMEOUT_MS = 300
-WAIT_S = 20.0
+WAIT_S = HANG_LIMIT_S
 
 
 def activated(directory: Path) -> tuple[str, Path]:
@@ -53,8 +55,15 @@ def test_a_vastskyd_that_starts_slowly_is_waited_for(
 def test_a_vastskyd_that_never_starts_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("vastskyd.cli.client.CALL_TIMEOUT_S", 2 * START_TIMEOUT_MS / 1000)
     more, starts = activated(tmp_path)
+
+    def monotonic() -> float:
+        """Each attempt to start the service takes ten seconds on this clock."""
+        return 10.0 * starts.read_text().count("\n")
+
+    monkeypatch.setattr("vastskyd.cli.client.CALL_TIMEOUT_S", 30.0)
+    for module in ("cli.client", "dbus.blocking_connection"):
+        monkeypatch.setattr(f"vastskyd.{module}.time", SimpleNamespace(monotonic=monotonic))
     with private_bus(tmp_path, more=more) as address:
         monkeypatch.setenv("DBUS_SYSTEM_BUS_ADDRESS", address)
         done = runner().invoke(main, ["status"])

@@ -27,6 +27,7 @@ from tests.dbus.fake_cluster import (
 from vastskyd.cli import client
 from vastskyd.cli.main import main
 from vastskyd.config.system_paths import start_hint
+from vastskyd.dbus.blocking_connection import BlockingConnection
 from vastskyd.dbus.errors import ProtocolError
 from vastskyd.dbus.message_bus import Message
 from vastskyd.dbus.server import DbusServer
@@ -304,7 +305,13 @@ def test_the_wait_for_a_hanging_vastskyd_is_limited(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """vastskyd owns its name on the bus, but hangs."""
-    monkeypatch.setattr(client, "ALIVE_TIMEOUT_S", 0.2)
+
+    def connect(address: str, deadline_s: float) -> BlockingConnection:
+        """The short timeout is for the ping only: this deadline is already set."""
+        monkeypatch.setattr(client, "ALIVE_TIMEOUT_S", 0.2)
+        return BlockingConnection(address, deadline_s)
+
+    monkeypatch.setattr(client, "BlockingConnection", connect)
 
     async def never(self: DbusServer, call: Message, sender: str) -> None:
         await asyncio.Event().wait()

@@ -59,12 +59,12 @@ def test_json_has_the_original_text(cluster: FakeCluster, run: Run) -> None:
 
 def test_on_the_bar(cluster: FakeCluster) -> None:
     cluster.steps = [
-        *(job(done_bytes=n * GIB, total_bytes=4 * GIB, message=HOSTILE) for n in range(4)),
-        job(state=JobState.DONE, done_bytes=4 * GIB, total_bytes=4 * GIB),
+        job(done_bytes=n * GIB, total_bytes=4 * GIB, message=HOSTILE) for n in range(4)
     ]
     with Terminal("volume", "create", "x", "4G") as terminal:
+        terminal.read_until("fio")
+        cluster.steps.append(job(state=JobState.DONE, done_bytes=4 * GIB, total_bytes=4 * GIB))
         assert terminal.finish() == 0
-        assert "fio" in terminal.said
         assert "owned\x07" not in terminal.said
         assert "\x1b[2J" not in terminal.said
 

@@ -1,6 +1,7 @@
 """Tests `vastskyctl volume take` and `leave`, which vastsky-attach@.service runs."""
 
 import asyncio
+import time
 from collections.abc import Callable
 
 import msgspec
@@ -8,7 +9,9 @@ import pytest
 
 from tests.cli.conftest import Run
 from tests.dbus.fake_cluster import LOCAL_VOLUME, VIEW, VOLUMES, FakeCluster, job
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.cli import local_attach
+from vastskyd.cli.connect import connect
 from vastskyd.model import requests
 from vastskyd.model import views as answers
 from vastskyd.model.errors import ConflictError, NotFoundError, UnreachableError
@@ -23,9 +26,24 @@ ATTACH = requests.AttachVolume(volume="data", head=NodeId("m1"))
 DETACH = requests.DetachVolume(volume="data")
 
 
+class PollingClock:
+    """Counts only the pauses, so that --within allows the same number of polls under any load."""
+
+    now_s = 0.0
+
+    def monotonic(self) -> float:
+        return self.now_s
+
+    def sleep(self, duration_s: float) -> None:
+        self.now_s += duration_s
+        time.sleep(duration_s)
+
+
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local_attach, "POLL_S", 0.01)
+    monkeypatch.setattr(local_attach, "time", PollingClock())
+    monkeypatch.setattr(local_attach, "connect", lambda _: connect(HANG_LIMIT_S))
 
 
 @pytest.fixture
@@ -98,7 +116,7 @@ def test_take_waits_until_the_volume_can_be_mounted(
     run: Run, cluster: FakeCluster, state: str
 ) -> None:
     is_here(cluster, state)
-    done = run("volume", "take", "data", "--within", "1s")
+    done = run("volume", "take", "data", "--within", "0.1s")
     assert done.exit_code == 5
     assert f"volume data was not attached in time: it is {state}" in done.stderr
     assert not cluster.changes()
@@ -143,7 +161,7 @@ def test_the_wait_for_the_manager_is_limited(
         return await ask(request)
 
     for command in ("take", "leave"):
-        done = run("volume", command, "data", "--within", "0.5s")
+        done = run("volume", command, "data", "--within", "0.1s")
         assert done.exit_code == 5
         assert "in time: there is no session with node m2" in done.stderr
     monkeypatch.setattr(cluster, "ask", late)
@@ -182,7 +200,7 @@ def test_take_waits_for_temporary_states(
     shutting down, and when the volume is still being created."""
     is_gone(cluster)
     cluster.volumes = (TEMPORARY[why],)
-    done = run("volume", "take", "data", "--within", "0.5s")
+    done = run("volume", "take", "data", "--within", "0.1s")
     assert (done.exit_code, f"in time: {why}" in done.stderr) == (5, True), done.stderr
     assert not cluster.changes()
     on(requests.ListVolumes, lambda: is_gone(cluster))
@@ -225,7 +243,7 @@ def test_take_waits_until_the_host_has_joined(
     """As at the first boot of a host that joins by a credential and has the volume in its fstab."""
     alone = msgspec.structs.replace(VIEW, node="", volumes=())
     cluster.view = alone
-    done = run("volume", "take", "data", "--within", "0.5s")
+    done = run("volume", "take", "data", "--within", "0.1s")
     assert (done.exit_code, "in time: this host belongs to no cluster" in done.stderr) == (5, True)
     assert run("volume", "leave", "data", "--within", "5s").exit_code == 0
     assert not cluster.changes()
@@ -242,7 +260,7 @@ def test_take_waits_for_a_recovery_of_the_manager(
     """The manager refuses all requests meanwhile, and has lost the job afterwards."""
     is_gone(cluster)
     cluster.fault = ConflictError("the manager has no records: lost")
-    done = run("volume", "take", "data", "--within", "0.5s")
+    done = run("volume", "take", "data", "--within", "0.1s")
     assert (done.exit_code, "in time: the manager has no records" in done.stderr) == (5, True)
     cluster.fault = None
     ask, begun = cluster.ask, 0

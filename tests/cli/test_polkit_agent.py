@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.fake_polkit import FakePolkit
 from tests.dbus.private_bus import private_bus
 from tests.dbus.somebody_else import NOBODY, needs_root, reachable_directory
+from tests.waiting import block_until, has_exited
 from vastskyd.dbus.server import serve
 from vastskyd.model import requests
 
@@ -29,7 +29,7 @@ import ctypes, os, sys
 from vastskyd.cli import client, polkit_agent, progress_bar
 from vastskyd.cli.main import main
 polkit_agent.PROGRAM = {agent!r}
-polkit_agent.REGISTER_S, polkit_agent.END_S = {register_s}, 0.5
+polkit_agent.REGISTER_S, polkit_agent.END_S = {register_s}, {end_s}
 os.setgid({uid}); os.setuid({uid})
 main(prog_name="vastskyctl")
 """
@@ -45,12 +45,12 @@ while (($#)); do
     [[ $1 = --notify-fd ]] && fd=$2
     shift
 done
+sleep 90 {fd}>&- &
 sleep 0.2
 note registered
 stty -echo </dev/tty
 echo -n "Password: " >/dev/tty
 [[ -e @/never ]] || exec {fd}>&-
-sleep 20 &
 wait
 """
 
@@ -62,12 +62,15 @@ class Setup:
         self.directory = directory
         self.cluster = FakeCluster()
         self.polkit = FakePolkit()
+        self.end_s = LIMIT_S
         self.agent = directory / "pkttyagent"
         self.agent.write_text(AGENT.replace("@", str(directory)))
         self.agent.chmod(0o755)
 
     def program(self, uid: int = NOBODY, register_s: float = LIMIT_S) -> list[str]:
-        person = PERSON.format(agent=str(self.agent), uid=uid, register_s=register_s)
+        person = PERSON.format(
+            agent=str(self.agent), uid=uid, register_s=register_s, end_s=self.end_s
+        )
         return [sys.executable, "-c", person]
 
     def terminal(self, *arguments: str, uid: int = NOBODY, register_s: float = LIMIT_S) -> Terminal:
@@ -85,17 +88,10 @@ class Setup:
         return int(self.noted()[0].split()[2].split(",")[0])
 
     def until_asked(self) -> None:
-        end_s = time.monotonic() + LIMIT_S
-        while not self.polkit.asked:
-            assert time.monotonic() < end_s
-            time.sleep(0.01)
+        block_until(lambda: self.polkit.asked)
 
-    def agent_ended(self) -> bool:
-        agent = Path("/proc") / self.noted()[0].split()[0]
-        end_s = time.monotonic() + LIMIT_S
-        while agent.exists() and time.monotonic() < end_s:
-            time.sleep(0.01)
-        return not agent.exists()
+    def until_agent_exits(self) -> None:
+        block_until(lambda: has_exited(int(self.noted()[0].split()[0])))
 
 
 @pytest.fixture
@@ -130,7 +126,7 @@ def test_the_agent_runs_during_the_call(setup: Setup) -> None:
     with setup.terminal("volume", "detach", "data", "--no-wait") as terminal:
         assert terminal.finish() == 0
         assert "has started" in terminal.said
-        assert setup.agent_ended()
+        setup.until_agent_exits()
         assert terminal.echoes
         begun, *then = setup.noted()
         asked = rf"\d+ --process {terminal.process.pid},\d+ --notify-fd \d+ --fallback"
@@ -161,7 +157,7 @@ def test_the_agent_gets_a_minimal_environment(setup: Setup) -> None:
 def test_the_agent_ends_when_the_call_is_refused(setup: Setup) -> None:
     with setup.terminal("volume", "delete", "data", "--yes") as terminal:
         assert terminal.finish() == 6
-        assert setup.agent_ended()
+        setup.until_agent_exits()
         assert terminal.echoes
         assert "Password: \r\nvastskyctl: the password was wrong" in terminal.said
     assert not setup.cluster.changes()
@@ -175,7 +171,7 @@ def test_the_agent_ends_after_ctrl_c(setup: Setup) -> None:
         terminal.write("\x03")
         assert terminal.finish() == 130
         assert "Traceback" not in terminal.said
-        assert setup.agent_ended()
+        setup.until_agent_exits()
         assert terminal.echoes
     assert not setup.cluster.changes()
 
@@ -184,22 +180,23 @@ def test_the_agent_ends_after_ctrl_c(setup: Setup) -> None:
 def test_the_agent_ends_with_vastskyctl(setup: Setup, number: signal.Signals) -> None:
     """The shell reports the signal as vastskyctl's exit status."""
     setup.polkit.silent = True
-    shell = ["bash", "-c", '"$@"; echo "status $?"; sleep 20', "bash"]
+    shell = ["bash", "-c", '"$@"; echo "status $?"; sleep 90', "bash"]
     program = [*shell, *setup.program(), "volume", "delete", "data", "--yes"]
     with Terminal(program=program) as terminal:
         setup.until_asked()
         terminal.read_until("Password: ")
         os.kill(setup.asks_for(), number)
         terminal.read_until(f"status {128 + number}")
-        assert setup.agent_ended()
+        setup.until_agent_exits()
     assert setup.noted()[-1] == "ended", "it got SIGTERM before SIGKILL"
 
 
 def test_an_agent_that_ignores_sigterm_is_killed(setup: Setup) -> None:
+    setup.end_s = 0.1
     setup.agent.write_text(setup.agent.read_text().replace("trap '", "trap '' TERM INT; : '"))
     with setup.terminal("volume", "delete", "data", "--yes") as terminal:
         assert terminal.finish() == 6
-        assert setup.agent_ended()
+        setup.until_agent_exits()
         assert terminal.echoes
 
 
@@ -207,7 +204,8 @@ def test_the_wait_for_registration_is_limited(setup: Setup) -> None:
     (setup.directory / "never").touch()
     with setup.terminal("volume", "delete", "data", "--yes", register_s=0.5) as terminal:
         assert terminal.finish() == 6
-        assert setup.agent_ended()
+        if setup.noted():  # under load the agent is stopped before its first line
+            setup.until_agent_exits()
         assert terminal.echoes
     assert len(setup.polkit.asked) == 1
 

@@ -18,6 +18,8 @@ from click.shell_completion import BashComplete
 
 from tests.cli.test_commands import _command, _commands
 from tests.dbus.fake_cluster import DISKS, GIB, VOLUMES, WITH_SNAPSHOTS, FakeCluster, job
+from tests.requirements import require_program
+from tests.waiting import HANG_LIMIT_S, block_until, process_state
 from vastskyd.cli.main import main
 from vastskyd.dbus.blocking_connection import BlockingConnection
 from vastskyd.dbus.messages import Message, MessageFlag
@@ -27,7 +29,7 @@ from vastskyd.model.errors import ConflictError, UnreachableError
 from vastskyd.model.jobs import JobState
 
 CTL = [sys.executable, "-c", "from vastskyd.cli.start import main; main()"]
-LIMIT_S = 15
+LIMIT_S = HANG_LIMIT_S
 COMPLETIONS = Path(__file__).resolve().parents[2] / "packaging/completions"
 
 
@@ -79,22 +81,16 @@ class Terminal:
 
     def until_silent(self) -> None:
         """Waits until the terminal's echo is off, as for a password."""
-        end = time.monotonic() + LIMIT_S
-        while self.echoes:
-            assert time.monotonic() < end
-            time.sleep(0.01)
+        block_until(lambda: not self.echoes)
 
     def write(self, text: str) -> None:
         os.write(self._fd, text.encode())
 
     def interrupt(self) -> None:
-        """Presses Ctrl-C until the command ends: Python misses one that comes between the question
-        and the wait for its answer."""
-        end = time.monotonic() + LIMIT_S
-        while self.process.poll() is None and time.monotonic() < end:
-            self.write("\x03")
-            for _ in range(5):
-                self._read()
+        """Presses Ctrl-C once the command waits: Python misses a signal that comes between the
+        question and the wait for its answer."""
+        block_until(lambda: process_state(self.process.pid) == "S")
+        self.write("\x03")
 
     def finish(self) -> int:
         """Returns the exit status as a shell shows it: 128 + the number of a signal."""
@@ -107,24 +103,22 @@ class Terminal:
 
 def test_a_bar_for_a_job(cluster: FakeCluster) -> None:
     cluster.steps = [
-        *(job(done_bytes=n * GIB, total_bytes=4 * GIB, message="copying") for n in range(4)),
-        job(state=JobState.DONE),
+        job(done_bytes=n * GIB, total_bytes=4 * GIB, message="copying") for n in range(4)
     ]
     with Terminal("volume", "create", "data", "1G") as terminal:
+        terminal.read_until("copying")
+        terminal.read_until("4.0 GiB")
+        cluster.steps.append(job(state=JobState.DONE))
         assert terminal.finish() == 0
-        assert "copying" in terminal.said
-        assert "4.0 GiB" in terminal.said
         assert terminal.said.rstrip().endswith("create data: done")
 
 
 def test_the_bar_of_a_job_without_bytes_has_no_sizes(cluster: FakeCluster) -> None:
-    cluster.steps = [
-        *(job(message=f"waiting for m{n}") for n in range(4)),
-        job(state=JobState.DONE),
-    ]
+    cluster.steps = [job(message=f"waiting for m{n}") for n in range(4)]
     with Terminal("volume", "attach", "data") as terminal:
+        terminal.read_until("waiting for m")
+        cluster.steps.append(job(state=JobState.DONE))
         assert terminal.finish() == 0
-        assert "waiting for m" in terminal.said
         assert "bytes" not in terminal.said
         assert "?" not in terminal.said.replace("\x1b[?25", "")
 
@@ -281,12 +275,11 @@ def test_an_empty_no_color_is_ignored(cluster: FakeCluster) -> None:
 def test_watching(cluster: FakeCluster) -> None:
     with Terminal("status", "--watch") as terminal:
         terminal.read_until("Problems")
-        assert "until Ctrl-C" in terminal.said
-        assert "\x1b[33mdegraded" in terminal.said
-        seen = len(terminal.said)
+        terminal.read_until("until Ctrl-C")
+        terminal.read_until("\x1b[33mdegraded")
         cluster.fault = UnreachableError("the manager did not answer")
         terminal.read_until("the manager did not answer")
-        assert "Problems" not in terminal.said[seen:]
+        assert "Problems" not in terminal.said.rpartition("\x1b[H")[2]
         cluster.fault = None
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.finish() == 130
@@ -399,17 +392,18 @@ def test_completion_knows_the_disks_of_this_host(cluster: FakeCluster) -> None:
 
 @pytest.fixture
 def program(tmp_path: Path) -> Path:
-    """Returns the path of an executable vastskyctl."""
+    """Returns the path of an executable vastskyctl whose completion waits for a busy machine."""
     found = tmp_path / "bin" / "vastskyctl"
     found.parent.mkdir()
-    found.write_text(f'#!/bin/sh\nexec {shlex.join(CTL)} "$@"\n')
+    code = f"from vastskyd.cli import completion; completion.LIMIT_S = {LIMIT_S}; {CTL[-1]}"
+    found.write_text(f'#!/bin/sh\nexec {shlex.join([*CTL[:-1], code])} "$@"\n')
     found.chmod(0o755)
     return found
 
 
 def in_shell(program: Path, *command: str) -> str:
-    """Returns the output of a shell in which vastskyctl is installed. Fails if the machine does not
-    have the shell."""
+    """Returns the output of a shell in which vastskyctl is installed."""
+    require_program(command[0], command[0])
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=LIMIT_S, check=True,
         env=os.environ | {"PATH": f"{program.parent}:{os.environ['PATH']}",

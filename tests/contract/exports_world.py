@@ -9,7 +9,6 @@ import glob
 import importlib
 import os
 import shutil
-import socket
 import subprocess
 import tempfile
 from collections.abc import AsyncIterator, Callable
@@ -19,6 +18,8 @@ from typing import Protocol
 
 import pytest
 
+from tests.free_port import free_port
+from tests.requirements import require_program
 from tests.transports.authority import Authority
 from tests.transports.nbd_client import NbdClient, RefusedError
 from tests.transports.systemd import UNIT, ChildSystemd
@@ -161,13 +162,6 @@ async def systemd_world() -> AsyncIterator[SystemdWorld]:
             await run(("dmsetup", "remove", "--retry", name), 30)
 
 
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
-
-
 def _loop_device(directory: Path, number: int) -> str:
     image = directory / f"disk{number}"
     image.write_bytes(b"")
@@ -187,8 +181,7 @@ def _detach(loops: list[str]) -> None:
 async def qemu_world() -> AsyncIterator[QemuWorld]:
     # VASTSKY_QSD: another qemu-storage-daemon's command line, to try several versions.
     binary = tuple(os.environ.get("VASTSKY_QSD", "qemu-storage-daemon").split())
-    if shutil.which(binary[0]) is None:
-        pytest.skip("needs qemu-storage-daemon (qemu-utils or qemu-system-common)")
+    require_program(binary[0], "qemu-system-common")
     if os.geteuid() != 0 or not os.access("/dev/loop-control", os.W_OK):
         pytest.skip("needs root and loop devices")
     loops: list[str] = []

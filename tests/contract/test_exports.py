@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from tests.contract.exports_world import WORLDS, ExportsWorld
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
@@ -193,7 +194,7 @@ async def test_a_crashed_server_is_seen_and_can_be_started_again(world: ExportsW
     await asyncio.sleep(0)
     assert not ended.done()
     await world.crash(HEAD1)
-    assert await asyncio.wait_for(ended, 10) == HEAD1
+    assert await asyncio.wait_for(ended, HANG_LIMIT_S) == HEAD1
     assert await world.exports.servers() == ()
     assert await world.exports.exports() == ()
     await world.exports.remove(HEAD1, EXTENT1)

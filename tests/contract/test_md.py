@@ -681,16 +681,23 @@ async def test_while_writes_are_held_none_is_under_way(stack: Stack) -> None:
     await in_use(stack, 3)
     md = stack.world.kernel.md
     ended = asyncio.Event()
+    written = 0
 
     async def write(at: int) -> None:
+        nonlocal written
         number = 0
         while not ended.is_set():
             number = (number + 1) % 250
             await stack.world.write(stack.array, 4 * MIB + at, bytes([number]) * 4096)
+            written += 1
 
     writers = [asyncio.ensure_future(write(at * 4096)) for at in range(3)]
     for _ in range(20):
-        await asyncio.sleep(0.05)
+        written = 0
+        async with asyncio.timeout(ALL_S):
+            # Polls, because an event would start each hold exactly at the end of a write.
+            while written < 3 * len(writers):  # noqa: ASYNC110
+                await asyncio.sleep(0.001)
         await md.hold_writes(stack.array, 4 * MIB, 3 * 4096)
         found = [await md.read_leg(leg, 4 * MIB, 3 * 4096) for leg in stack.legs]
         await md.release_writes(stack.array)

@@ -17,6 +17,10 @@ ROOT = Path(__file__).parents[2]
 SHIPPED = (
     "vastskyd",
     "tests/__init__.py",
+    "tests/free_port.py",
+    "tests/idle_time_loop.py",
+    "tests/requirements.py",
+    "tests/waiting.py",
     "tests/contract",
     "tests/transports",
     "pyproject.toml",

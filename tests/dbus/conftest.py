@@ -6,11 +6,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from dbus_next.aio.message_bus import MessageBus
 from dbus_next.message import Message
 
+from tests.dbus.client_bus import ClientBus
 from tests.dbus.fake_cluster import VIEW, FakeCluster
 from tests.dbus.private_bus import private_bus
+from tests.idle_time_loop import pytest_asyncio_loop_factories  # noqa: F401 - a hook
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.dbus.interfaces import MANAGER
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
 from vastskyd.dbus.server import DbusServer, serve
@@ -49,7 +51,7 @@ async def server(bus_address: str, cluster: FakeCluster) -> AsyncIterator[DbusSe
 @pytest.fixture
 async def call(bus_address: str, server: DbusServer) -> AsyncIterator[Call]:
     """Returns a function that calls the service and returns its reply or error."""
-    bus = await MessageBus(bus_address).connect()
+    bus = await ClientBus(bus_address).connect()
 
     async def ask(
         member: str, signature: str = "a{sv}", body: list[Any] | None = None,
@@ -61,7 +63,7 @@ async def call(bus_address: str, server: DbusServer) -> AsyncIterator[Call]:
         )  # fmt: skip
         if not interface:
             message.interface = None  # type: ignore[assignment]
-        reply = await asyncio.wait_for(bus.call(message), 5)
+        reply = await asyncio.wait_for(bus.call(message), HANG_LIMIT_S)
         assert reply is not None
         return reply
 

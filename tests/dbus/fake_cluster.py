@@ -6,6 +6,7 @@ from typing import TypeVar
 
 import msgspec
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.model import requests, views
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.events import Event
@@ -285,7 +286,7 @@ class FakeCluster:
         return said[type(request)]()
 
     async def has_been_asked(self, kind: type[Record], times: int = 1) -> None:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_LIMIT_S):
             while sum(type(each) is kind for each in self.asked) < times:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
 

@@ -7,6 +7,9 @@ from dbus_next.aio.message_bus import MessageBus
 from dbus_next.constants import MessageType
 from dbus_next.message import Message
 
+from tests.dbus.client_bus import ClientBus
+from tests.waiting import HANG_LIMIT_S
+
 NAME = "org.freedesktop.PolicyKit1"
 
 
@@ -24,14 +27,14 @@ class FakePolkit:
         self._bus: MessageBus | None = None
 
     async def start(self, address: str) -> None:
-        self._bus = await MessageBus(address).connect()
+        self._bus = await ClientBus(address).connect()
         self._bus.add_message_handler(self._on_message)
         await self._bus.request_name(NAME)
 
     async def stop(self) -> None:
         if self._bus is not None:
             self._bus.disconnect()  # type: ignore[no-untyped-call]
-            await asyncio.wait_for(self._bus.wait_for_disconnect(), 5)  # type: ignore[no-untyped-call]
+            await asyncio.wait_for(self._bus.wait_for_disconnect(), HANG_LIMIT_S)  # type: ignore[no-untyped-call]
 
     def _on_message(self, call: Message) -> Message | bool | None:
         if call.message_type is not MessageType.METHOD_CALL:

@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.dbus.object_paths import BUS_NAME
 
 NOBODY = 65534
-LIMIT_S = 20
+LIMIT_S = HANG_LIMIT_S
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to change to another user")
 

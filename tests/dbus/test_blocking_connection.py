@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 
 from tests.dbus.private_bus import private_bus
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.dbus.blocking_connection import BlockingConnection
 from vastskyd.dbus.messages import Message, MessageType, Variant
 
-LIMIT_S = 10.0
+LIMIT_S = HANG_LIMIT_S
 SHORT_S = 0.2
 BUS = "org.freedesktop.DBus"
 

@@ -3,13 +3,14 @@
 import asyncio
 import os
 import re
-import shutil
 from pathlib import Path
 
 import msgspec
 import pytest
 
 from tests.dbus.fake_cluster import EVENTS, STATUS, VOLUMES, FakeCluster
+from tests.requirements import require_program
+from tests.waiting import HANG_LIMIT_S
 from tools.cluster.hosts import busctl_answer, busctl_call
 from tools.docgen.dbus_manual_text import EXAMPLES
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
@@ -33,8 +34,7 @@ def examples() -> list[str]:
 
 @pytest.fixture
 def environment(bus_address: str, server: DbusServer) -> dict[str, str]:
-    if shutil.which("busctl") is None:
-        pytest.fail("busctl is missing: install the package systemd")
+    require_program("busctl", "systemd")
     return {"PATH": os.environ["PATH"], "DBUS_SYSTEM_BUS_ADDRESS": bus_address, "LC_ALL": "C"}
 
 
@@ -42,7 +42,7 @@ async def shell(command: str, environment: dict[str, str]) -> str:
     process = await asyncio.create_subprocess_shell(
         command, stdout=asyncio.subprocess.PIPE, env=environment
     )
-    said, _ = await asyncio.wait_for(process.communicate(), 20)
+    said, _ = await asyncio.wait_for(process.communicate(), HANG_LIMIT_S)
     assert process.returncode == 0, command
     return said.decode()
 
@@ -92,6 +92,8 @@ async def test_deleting_a_volume(environment: dict[str, str], cluster: FakeClust
 
 @pytest.mark.parametrize("command", examples())
 async def test_documented_examples_work(command: str, environment: dict[str, str]) -> None:
+    if command.startswith("gdbus"):
+        require_program("gdbus", "libglib2.0-bin")
     if "/jobs/" in command:  # the example before it has started the job
         await shell(examples()[2], environment)
     if " monitor " in command:

@@ -6,10 +6,10 @@ import sys
 from contextlib import ExitStack
 
 import pytest
-from dbus_next.aio.message_bus import MessageBus
 from dbus_next.constants import MessageType
 from dbus_next.message import Message
 
+from tests.dbus.client_bus import ClientBus
 from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.private_bus import private_bus
 from tests.dbus.somebody_else import LIMIT_S, NOBODY, needs_root, reachable_directory
@@ -98,7 +98,7 @@ async def main():
             assert each.result().error_name == "org.freedesktop.DBus.Error.LimitsExceeded"
             refused += 1
     print(refused, flush=True)
-    await asyncio.sleep(60)
+    await asyncio.sleep(600)
 asyncio.run(main())
 """
 
@@ -117,7 +117,7 @@ async def test_root_is_answered_while_a_user_exceeds_the_limit(
         process = await asyncio.create_subprocess_exec(
             sys.executable, "-c", program, stdout=subprocess.PIPE
         )
-        bus = await MessageBus(address).connect()
+        bus = await ClientBus(address).connect()
         try:
             assert process.stdout is not None
             said = await asyncio.wait_for(process.stdout.readline(), LIMIT_S)

@@ -9,6 +9,7 @@ from dbus_next.aio.message_bus import MessageBus
 from dbus_next.constants import MessageType
 from dbus_next.message import Message
 
+from tests.dbus.client_bus import ClientBus
 from tests.dbus.conftest import Call
 from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.somebody_else import LIMIT_S
@@ -30,7 +31,7 @@ def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 @asynccontextmanager
 async def listener(bus_address: str) -> AsyncIterator[tuple[MessageBus, "asyncio.Queue[int]"]]:
     """Connects to the bus and collects the revisions that are signalled."""
-    bus = await MessageBus(bus_address).connect()
+    bus = await ClientBus(bus_address).connect()
     heard: asyncio.Queue[int] = asyncio.Queue()
 
     def on_message(message: Message) -> None:

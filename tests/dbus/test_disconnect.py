@@ -7,9 +7,11 @@ import pytest
 from dbus_next.aio.message_bus import MessageBus
 from dbus_next.message import Message
 
+from tests.dbus.client_bus import ClientBus
 from tests.dbus.conftest import Call
 from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.somebody_else import LIMIT_S
+from tests.waiting import until
 from vastskyd.dbus.interfaces import JOB, MANAGER
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
 from vastskyd.dbus.server import DbusServer
@@ -33,6 +35,20 @@ async def disconnect(bus: MessageBus, calls: list[asyncio.Task[Any]]) -> None:
     await bus.wait_for_disconnect()  # type: ignore[no-untyped-call]
 
 
+@pytest.fixture
+def signals(server: DbusServer, monkeypatch: pytest.MonkeyPatch) -> list[object]:
+    """Collects the bodies of the signals that the server has handled."""
+    bodies: list[object] = []
+    handle = server._on_signal
+
+    def record(message: Message) -> None:
+        handle(message)
+        bodies.append(message.body)
+
+    monkeypatch.setattr(server, "_on_signal", record)
+    return bodies
+
+
 async def until_idle(server: DbusServer) -> None:
     async with asyncio.timeout(LIMIT_S):
         while server._limits._by_user.total():  # noqa: ASYNC110
@@ -43,7 +59,7 @@ async def test_wait_is_cancelled_when_its_caller_disconnects(
     bus_address: str, server: DbusServer, cluster: FakeCluster, call: Call
 ) -> None:
     cluster.gate = asyncio.Event()  # never set
-    bus = await MessageBus(bus_address).connect()
+    bus = await ClientBus(bus_address).connect()
     wait = (ObjectRef(Kind.JOB, "j1").path, JOB.name, "Wait", "da{sv}", [30.0, {}])
     calls = [asyncio.create_task(bus.call(call_of(*wait))) for _ in range(WAITS)]
     await cluster.has_been_asked(requests.ShowJob, WAITS)
@@ -53,7 +69,7 @@ async def test_wait_is_cancelled_when_its_caller_disconnects(
 
 
 async def test_change_is_completed_when_its_caller_disconnects(
-    bus_address: str, server: DbusServer, cluster: FakeCluster
+    bus_address: str, server: DbusServer, cluster: FakeCluster, signals: list[object]
 ) -> None:
     done = asyncio.Event()
     gate = asyncio.Event()
@@ -66,33 +82,33 @@ async def test_change_is_completed_when_its_caller_disconnects(
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cluster, "init", init)
-        bus = await MessageBus(bus_address).connect()
+        bus = await ClientBus(bus_address).connect()
         init_call = call_of(ROOT, MANAGER.name, "InitCluster", "sa{sv}", ["demo", {}])
         calls = [asyncio.create_task(bus.call(init_call))]
         await cluster.has_been_asked(requests.InitCluster)
         await disconnect(bus, calls)
-        await asyncio.sleep(0.2)
+        await until(lambda: [bus.unique_name, bus.unique_name, ""] in signals)
         gate.set()
         await asyncio.wait_for(done.wait(), LIMIT_S)
         await until_idle(server)
 
 
 async def test_forged_disconnect_signal_is_ignored(
-    bus_address: str, server: DbusServer, cluster: FakeCluster
+    bus_address: str, server: DbusServer, cluster: FakeCluster, signals: list[object]
 ) -> None:
     cluster.gate = asyncio.Event()
-    bus = await MessageBus(bus_address).connect()
+    bus = await ClientBus(bus_address).connect()
     wait = call_of(ObjectRef(Kind.JOB, "j1").path, JOB.name, "Wait", "da{sv}", [30.0, {}])
     calls = [asyncio.create_task(bus.call(wait))]
     await cluster.has_been_asked(requests.ShowJob)
-    liar = await MessageBus(bus_address).connect()
+    liar = await ClientBus(bus_address).connect()
     lie = Message.new_signal(
         "/org/freedesktop/DBus", "org.freedesktop.DBus", "NameOwnerChanged", "sss",
         [bus.unique_name, bus.unique_name, ""],
     )  # fmt: skip
     lie.destination = BUS_NAME
     await liar.send(lie)
-    await asyncio.sleep(0.2)
+    await until(lambda: lie.body in signals)
     cluster.gate.set()
     reply = await asyncio.wait_for(calls[0], LIMIT_S)
     assert reply is not None

@@ -1,7 +1,6 @@
 """Tests the exported objects and the signals about their changes."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -12,8 +11,10 @@ from dbus_next.constants import MessageType
 from dbus_next.message import Message
 from dbus_next.signature import Variant
 
+from tests.dbus.client_bus import ClientBus
 from tests.dbus.conftest import Call
 from tests.dbus.fake_cluster import DISKS, GIB, LOCAL_VOLUME, FakeCluster, job
+from tests.waiting import HANG_LIMIT_S, until
 from vastskyd.dbus import job_objects, object_sync
 from vastskyd.dbus.interfaces import MANAGER, OF_KIND
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
@@ -56,13 +57,13 @@ class Listener:
         return values
 
     async def until_told(self, path: str, values: dict[str, Any]) -> None:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_LIMIT_S):
             while self.told(path) != values:
                 self._more.clear()
                 await self._more.wait()
 
     async def until(self, path: str, member: str, times: int = 1) -> list[list[Any]]:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_LIMIT_S):
             while len(found := self.of(path, member)) < times:
                 self._more.clear()
                 await self._more.wait()
@@ -71,7 +72,7 @@ class Listener:
 
 @pytest.fixture
 async def listener(bus_address: str, server: DbusServer) -> AsyncIterator[Listener]:
-    bus = await MessageBus(bus_address).connect()
+    bus = await ClientBus(bus_address).connect()
     heard = Listener()
     bus.add_message_handler(heard.on_message)
     rule = f"type='signal',path_namespace='{ROOT}'"
@@ -155,13 +156,14 @@ async def test_signals_for_added_removed_and_changed_objects(
 
 
 async def test_signals_during_a_rebuild(cluster: FakeCluster, listener: Listener) -> None:
-    for state, done in (("degraded", 0), ("rebuilding", 1), ("rebuilding", 2), ("active", 0)):
+    steps = (("degraded", 0), ("rebuilding", 1), ("rebuilding", 2), ("active", 0))
+    for number, (state, done) in enumerate(steps, 1):
         volume = msgspec.structs.replace(
             LOCAL_VOLUME, state=state, rebuilt_bytes=done, rebuild_bytes=3 if done else 0,
             message="" if state == "active" else "without the leg on store2",
         )  # fmt: skip
         cluster.change(volumes=(volume,))
-        await asyncio.sleep(0.05)
+        await listener.until(ATTACHMENT, "PropertiesChanged", number)
     story = [changed for _, changed, _ in await listener.until(ATTACHMENT, "PropertiesChanged", 4)]
     assert story == [
         {"State": "degraded", "Message": "without the leg on store2"},
@@ -175,14 +177,13 @@ async def test_rate_of_signals_is_limited(
     cluster: FakeCluster, listener: Listener, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(object_sync, "PAUSE_S", 0.2)
-    began_s = time.monotonic()
     for done in range(1, 60):
         volume = msgspec.structs.replace(LOCAL_VOLUME, rebuilt_bytes=done)
         cluster.change(volumes=(volume,))
         await asyncio.sleep(0.01)
     await listener.until_told(ATTACHMENT, {"RebuiltBytes": 59})
-    most = 2 + (time.monotonic() - began_s) / 0.2
-    assert len(listener.of(ATTACHMENT, "PropertiesChanged")) <= most < 59
+    # The changes take 0.6 s on the loop's clock: three pauses, and a signal at either end.
+    assert len(listener.of(ATTACHMENT, "PropertiesChanged")) <= 5
 
 
 async def test_signals_of_a_job(call: Call, cluster: FakeCluster, listener: Listener) -> None:
@@ -226,7 +227,8 @@ async def test_job_is_followed_after_the_manager_was_unreachable(
     cluster.steps = [job()]
     await call("CreateVolume", "sta{sv}", ["data", GIB, {}])
     cluster.fault = UnreachableError("the manager did not answer")
-    await asyncio.sleep(0.1)
+    asked = len(cluster.asked)
+    await until(lambda: len(cluster.asked) >= asked + 3)
     assert (await managed(call))[JOB][OF_KIND[Kind.JOB].name]["State"] == "running"
     cluster.steps = [DONE]
     cluster.fault = None
@@ -274,7 +276,7 @@ async def test_number_of_exported_jobs_is_limited(
     for number, state in enumerate((JobState.DONE, JobState.RUNNING, JobState.RUNNING), 1):
         shown["next"] = shown[f"j{number}"] = job(name=f"j{number}", state=state)
         await call("CreateVolume", "sta{sv}", ["data", GIB, {}])
-        await asyncio.sleep(0.05)
+        await listener.until(ROOT, "InterfacesAdded", number)
     there = {path.rpartition("/")[2] for path in await managed(call) if "/jobs/" in path}
     assert there == {"j2", "j3"}
     shown["next"] = shown["j4"] = job(name="j4")
@@ -318,9 +320,9 @@ async def test_running_jobs_are_exported_after_a_restart(
         mine,
     )
     server = await serve(cluster, bus_address)
-    bus = await MessageBus(bus_address).connect()
+    bus = await ClientBus(bus_address).connect()
     try:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_LIMIT_S):
             while JOB not in (shown := await _managed_by(bus)):  # noqa: ASYNC110
                 await asyncio.sleep(0.02)
         told = shown[JOB][OF_KIND[Kind.JOB].name]

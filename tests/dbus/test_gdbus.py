@@ -2,17 +2,18 @@
 
 import asyncio
 import os
-import shutil
 
 import pytest
 
 from tests.dbus.fake_cluster import VOLUMES, FakeCluster
+from tests.requirements import require_program
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
 from vastskyd.dbus.server import DbusServer
 from vastskyd.model import requests
 from vastskyd.model.errors import NotFoundError
 
-LIMIT_S = 20
+LIMIT_S = HANG_LIMIT_S
 
 
 class Gdbus:
@@ -21,7 +22,7 @@ class Gdbus:
 
     async def call(self, path: str, method: str, *arguments: str) -> tuple[int, str, str]:
         return await self.run(
-            "call", "--object-path", path, "--method", method, "--timeout", "10", *arguments
+            "call", "--object-path", path, "--method", method, "--timeout", "60", *arguments
         )
 
     async def run(self, word: str, *words: str) -> tuple[int, str, str]:
@@ -37,8 +38,7 @@ class Gdbus:
 
 @pytest.fixture
 def gdbus(bus_address: str, server: DbusServer) -> Gdbus:
-    if shutil.which("gdbus") is None:
-        pytest.fail("gdbus is missing: install the package libglib2.0-bin")
+    require_program("gdbus", "libglib2.0-bin")
     return Gdbus(bus_address)
 
 

@@ -63,7 +63,7 @@ async def test_few_requests_wait_at_the_manager_and_all_are_answered(
     await asyncio.sleep(0.1)
     assert not any(task.done() for task in waiting)
     manager.now = DONE
-    _, others = await asyncio.wait(waiting, timeout=1.0)
+    _, others = await asyncio.wait(waiting, timeout=0.1)
     assert len(others) == 3
     manager.news.set()
     assert {each.jobs for each in await asyncio.gather(*waiting)} == {(DONE,)}

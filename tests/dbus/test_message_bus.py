@@ -11,13 +11,14 @@ from collections.abc import Awaitable
 
 import pytest
 from dbus_next._private import unmarshaller
-from dbus_next.aio.message_bus import MessageBus as CallersBus
 from dbus_next.constants import MessageFlag, MessageType
 from dbus_next.message import Message
 from dbus_next.signature import SignatureTree, Variant
 
+from tests.dbus.client_bus import ClientBus
 from tests.dbus.conftest import Call
 from tests.dbus.somebody_else import LIMIT_S
+from tests.waiting import until
 from vastskyd.dbus.message_bus import LENGTH_MAX_BYTES, BusType, MessageBus
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
 
@@ -65,7 +66,7 @@ class IterationCounter:
 
 async def test_many_calls_do_not_block_the_event_loop(bus_address: str) -> None:
     bus = await MessageBus(bus_address, BusType.SYSTEM).connect()
-    caller = await CallersBus(bus_address).connect()
+    caller = await ClientBus(bus_address).connect()
     counter = IterationCounter()
     bus.add_message_handler(counter.heard)
     for _ in range(MANY):
@@ -114,18 +115,27 @@ async def test_long_call_is_refused_without_parsing(
     assert (await call("Ping", "", [], PEER)).body == []
 
 
-async def test_long_header_is_skipped(call: Call, bus_address: str, read: list[object]) -> None:
+async def test_long_header_is_skipped(
+    call: Call, bus_address: str, read: list[object], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refused: list[Message | None] = []
+    refuse = MessageBus._refuse
+
+    def record(bus: MessageBus, message: Message | None) -> None:
+        refused.append(message)
+        refuse(bus, message)
+
+    monkeypatch.setattr(MessageBus, "_refuse", record)
     process = await sent(bus_address, "'/' + 'x' * 3_000_000", 1)
     try:
         async with asyncio.timeout(LIMIT_S):
             assert process.stdout is not None
             await process.stdout.readline()
-        for _ in range(10):
-            assert (await call("Ping", "", [], PEER)).body == []
-            await asyncio.sleep(0.1)
+        await until(lambda: refused)
+        assert (await call("Ping", "", [], PEER)).body == []
     finally:
         process.kill()
-        await process.wait()
+        await process.communicate()
     assert len(read) < 1000
     assert all(len(str(each)) < LENGTH_MAX_BYTES for each in read)
 
@@ -137,7 +147,7 @@ async def test_call_below_the_limit_is_parsed(call: Call) -> None:
 
 async def test_long_answer_is_accepted(bus_address: str) -> None:
     bus = await MessageBus(bus_address, BusType.SYSTEM).connect()
-    server = await CallersBus(bus_address).connect()
+    server = await ClientBus(bus_address).connect()
     long = "x" * (2 * LENGTH_MAX_BYTES)
     server.add_message_handler(lambda call: Message.new_method_return(call, "s", [long]))
     reply = await bus.call(

@@ -10,9 +10,11 @@ from dbus_next.constants import MessageFlag
 from dbus_next.message import Message
 from dbus_next.signature import Variant
 
+from tests.dbus.client_bus import ClientBus
 from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.fake_polkit import FakePolkit
 from tests.dbus.test_policy import ACTIONS, placeholders
+from tests.waiting import until
 from vastskyd.dbus import authorization
 from vastskyd.dbus.interfaces import INTERFACES, MANAGER, OF_KIND
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
@@ -44,7 +46,7 @@ async def server(bus_address: str, cluster: FakeCluster) -> AsyncIterator[DbusSe
 
 @pytest.fixture
 async def bus(bus_address: str, server: DbusServer) -> AsyncIterator[MessageBus]:
-    there = await MessageBus(bus_address).connect()
+    there = await ClientBus(bus_address).connect()
     yield there
     there.disconnect()  # type: ignore[no-untyped-call]
     await there.wait_for_disconnect()  # type: ignore[no-untyped-call]
@@ -262,6 +264,7 @@ async def test_timeout_of_polkit(
     reply = await ask(bus, VOLUME, "Delete", "a{sv}", [{}])
     assert reply.error_name == f"{BUS_NAME}.Error.Unreachable"
     assert "polkit did not answer" in reply.body[0]
+    await until(lambda: polkit.cancelled)
     assert len(polkit.cancelled) == 1  # closes the dialogue
     assert not cluster.changes()
 
@@ -287,7 +290,7 @@ async def test_root_needs_no_polkit(
 ) -> None:
     polkit.silent = True
     running = await serve(cluster, bus_address)  # trusts the user that runs the test
-    caller = await MessageBus(bus_address).connect()
+    caller = await ClientBus(bus_address).connect()
     try:
         assert (await ask(caller, VOLUME, "Delete", "a{sv}", [{}])).error_name is None
         assert not polkit.asked

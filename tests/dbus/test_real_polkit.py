@@ -21,6 +21,9 @@ from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.password_dialogue import dialogues_of_nobody
 from tests.dbus.private_bus import private_bus
 from tests.dbus.somebody_else import NOBODY, call_as_nobody, needs_root, reachable_directory
+from tests.requirements import CAP_SYS_ADMIN, require_capability, require_program
+from tests.waiting import HANG_LIMIT_S
+from vastskyd.cli import polkit_agent
 from vastskyd.cli.polkit_agent import PROGRAM as PKTTYAGENT
 from vastskyd.dbus.interfaces import DISK, MANAGER, VOLUME
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
@@ -32,7 +35,7 @@ ACTIONS = PROJECT / "packaging/org.vastsky.vastsky1.policy"
 POLKITD = ("/usr/lib/polkit-1/polkitd", "/usr/libexec/polkitd")
 DATA, OTHER = (ObjectRef(Kind.VOLUME, name).path for name in ("data", "empty"))
 CANDIDATE = ObjectRef(Kind.DISK, "store2:/dev/sdc").path
-START_S = 10.0
+START_S = HANG_LIMIT_S
 # polkit uses fallback agents only in login sessions. This script removes the option.
 OUTSIDE_OF_SESSIONS = """#!/bin/bash
 [[ ${{@: -1}} = --fallback ]] && exec {} "${{@:1:$#-1}}"
@@ -50,8 +53,10 @@ polkit.addRule(function(action, subject) {
 @pytest.fixture
 def bus_with_polkit() -> Iterator[str]:
     program = next((each for each in POLKITD if os.access(each, os.X_OK)), None)
-    if program is None or shutil.which("unshare") is None:
-        pytest.skip("polkitd is missing: install the package polkitd")
+    if program is None:
+        pytest.skip("polkitd is missing: apt install polkitd")
+    require_program("busctl", "systemd")
+    require_capability(CAP_SYS_ADMIN, "create a mount namespace")
     with reachable_directory() as directory:
         for name in ("etc/rules.d", "share/actions", "share/rules.d"):
             (directory / name).mkdir(parents=True)
@@ -89,14 +94,9 @@ class Polkitd:
             time.sleep(0.05)
         return self
 
-    def _run(self, command: list[str]) -> subprocess.CompletedProcess[bytes]:
-        return subprocess.run(
-            command, env=self._environment, capture_output=True, timeout=START_S, check=False
-        )
-
     def __exit__(self, *_: object) -> None:
         self._process.terminate()
-        self._process.wait(10)
+        self._process.wait(HANG_LIMIT_S)
 
 
 @needs_root
@@ -180,7 +180,9 @@ def _delete_on_a_terminal(address: str) -> tuple[int, str]:
         agent = directory / "pkttyagent"
         agent.write_text(OUTSIDE_OF_SESSIONS.format(PKTTYAGENT))
         agent.chmod(0o755)
-        person = PERSON.format(agent=str(agent), uid=NOBODY, register_s=START_S)
+        person = PERSON.format(
+            agent=str(agent), uid=NOBODY, register_s=START_S, end_s=polkit_agent.END_S
+        )
         with Terminal(
             "volume", "delete", "data", "--yes", program=[sys.executable, "-c", person],
             more={"DBUS_SYSTEM_BUS_ADDRESS": address},

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import os
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -12,8 +13,10 @@ from dbus_next.constants import MessageType
 from dbus_next.message import Message
 from dbus_next.signature import Variant
 
+from tests.dbus.client_bus import ClientBus
 from tests.dbus.conftest import Call
 from tests.dbus.fake_cluster import DISKS, JOIN, NODES, STATUS, VOLUMES, FakeCluster, job
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.dbus.call_limits import MAX_CALLS_EACH
 from vastskyd.dbus.interfaces import MANAGER, OF_KIND
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
@@ -29,7 +32,7 @@ from vastskyd.model.records import Encryption, Layout, Role
 PROJECT = Path(__file__).resolve().parents[2]
 VOLUME = ObjectRef(Kind.VOLUME, "data")
 CANDIDATE = ObjectRef(Kind.DISK, "m1:/dev/sdb")
-WHO = "root on m1"
+WHO = f"uid {os.geteuid()} on m1" if os.geteuid() else "root on m1"
 JOB = ObjectRef(Kind.JOB, "j1").path
 ERROR = "org.vastsky.Vastsky1.Error."
 DBUS_ERROR = "org.freedesktop.DBus.Error."
@@ -345,11 +348,11 @@ async def test_full_socket_does_not_close_the_connection(
 ) -> None:
     """Sends more answers at once than fit into the socket's buffer."""
     cluster.gate = asyncio.Event()
-    buses = [await MessageBus(bus_address).connect() for _ in range(8)]
+    buses = [await ClientBus(bus_address).connect() for _ in range(8)]
     calls = [asyncio.ensure_future(bus.call(status_call())) for bus in buses for _ in range(100)]
     await cluster.has_been_asked(requests.ShowStatus, 8 * MAX_CALLS_EACH)
     cluster.gate.set()
-    replies = await asyncio.wait_for(asyncio.gather(*calls), 20)
+    replies = await asyncio.wait_for(asyncio.gather(*calls), HANG_LIMIT_S)
     names = [reply.error_name for reply in replies if reply is not None]
     assert names.count(DBUS_ERROR + "LimitsExceeded") >= len(calls) - 8 * MAX_CALLS_EACH
     assert set(names) == {None, DBUS_ERROR + "LimitsExceeded"}
@@ -399,7 +402,7 @@ async def test_name_is_free_after_a_connection_error(
             keep_serving(FakeCluster(), bus_address, 0.01, lambda: tried.put_nowait(None))
         )
         try:
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(HANG_LIMIT_S):
                 await tried.get()
                 broken[0]._finalize(ConnectionError("as if"))  # type: ignore[no-untyped-call]
                 await tried.get()
@@ -428,7 +431,7 @@ async def test_timeout_of_the_bus(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     async with await asyncio.start_unix_server(hang, tmp_path / "bus"):
         with pytest.raises(UnreachableError):
             await serve(FakeCluster(), f"unix:path={tmp_path}/bus")
-        await asyncio.wait_for(ended.wait(), 5)
+        await asyncio.wait_for(ended.wait(), HANG_LIMIT_S)
 
 
 async def test_without_a_bus(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from tests.dbus.fake_cluster import FakeCluster
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.dbus.server import keep_serving, serve
 from vastskyd.model import views
 from vastskyd.model.errors import ConflictError
@@ -40,7 +41,7 @@ async def test_service_restarts_after_unexpected_errors(bus_address: str) -> Non
         keep_serving(Failing(20), bus_address, 0.01, lambda: tried.put_nowait(None))
     )
     try:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(HANG_LIMIT_S):
             for _ in range(21):
                 await tried.get()
         with pytest.raises(ConflictError, match="taken on the bus"):

@@ -10,22 +10,19 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
-
+from tests.requirements import require_program
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel.subprocesses import Outcome
 from vastskyd.model.errors import UnreachableError
 from vastskyd.store.etcd.gateway import Gateway
 from vastskyd.store.etcd.members import SETTINGS
 
 UNIT = Path(__file__).resolve().parents[2] / "units/vastsky-etcd.service"
-START_S = 30
+START_S = HANG_LIMIT_S
 
 
 def program() -> str:
-    found = shutil.which("etcd")
-    if found is None:
-        pytest.fail("etcd is missing: install etcd-server")
-    return found
+    return require_program("etcd", "etcd-server")
 
 
 def answers(gateway: Gateway) -> bool:
@@ -86,7 +83,8 @@ class EtcdHost:
             self._process = subprocess.Popen(
                 [program(), *words, *more],
                 cwd=self.folder / "run",
-                env={"PATH": os.environ["PATH"], **values},
+                # On a busy disk fsync outlasts the election timeout. No test cuts the power.
+                env={"PATH": os.environ["PATH"], "ETCD_UNSAFE_NO_FSYNC": "true", **values},
                 stdout=log,
                 stderr=log,
             )

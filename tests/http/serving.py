@@ -6,10 +6,11 @@ from collections.abc import Awaitable, Callable
 from http.client import HTTPConnection
 from typing import Any
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.http.server import HEAD_MAX, Handle, HttpServer, Rules
 
 LOOPBACK = ipaddress.ip_network("127.0.0.0/8")
-TIMEOUT_S = 20
+TIMEOUT_S = HANG_LIMIT_S
 
 
 def serve(

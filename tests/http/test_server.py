@@ -2,13 +2,13 @@
 
 import asyncio
 import ipaddress
-import time
 from typing import Any
 
 import msgspec
 import pytest
 
 from tests.http.serving import ask, serve
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.http.server import HEAD_MAX, Page, Request, Rules
 
 READ = Rules(
@@ -17,8 +17,8 @@ READ = Rules(
     method="GET",
     paths=("/", "/there"),
     connections_max=8,
-    request_timeout_s=10,
-    send_timeout_s=10,
+    request_timeout_s=HANG_LIMIT_S,
+    send_timeout_s=HANG_LIMIT_S,
 )
 WRITE = msgspec.structs.replace(READ, method="POST", body_max=1000)
 
@@ -64,15 +64,13 @@ def test_other_networks_are_refused() -> None:
 )
 def test_what_is_no_request_ends_in_time(sent: bytes, answer: bytes) -> None:
     async def body(port: int) -> None:
-        began_s = time.monotonic()
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(sent)
-        assert (await reader.read())[:13] == answer
-        assert time.monotonic() - began_s < 10
+        assert (await asyncio.wait_for(reader.read(), HANG_LIMIT_S / 2))[:13] == answer
         writer.close()
         await writer.wait_closed()
 
-    serve(msgspec.structs.replace(READ, request_timeout_s=0.5), repeat, body)
+    serve(READ if answer else msgspec.structs.replace(READ, request_timeout_s=0.1), repeat, body)
 
 
 def test_too_many_connections_are_refused() -> None:

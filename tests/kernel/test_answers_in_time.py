@@ -10,6 +10,7 @@ from functools import partial
 import pytest
 import pytest_asyncio
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel import call_worker
 from vastskyd.kernel.call_client import CallClient
 from vastskyd.kernel.call_worker import CallWorker
@@ -56,7 +57,7 @@ async def test_a_caller_that_is_cancelled_when_its_answer_comes_ends(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     answers: list[asyncio.Future[object]] = []
-    caller = asyncio.create_task(Scripted(answers.append).call(str, 5, "read"))
+    caller = asyncio.create_task(Scripted(answers.append).call(str, HANG_LIMIT_S, "read"))
     await asyncio.sleep(0)
     answers[0].set_exception(DeviceError("too late"))
     caller.cancel()
@@ -88,7 +89,9 @@ class Unreadable:
 )
 async def test_any_oserror_of_a_call_is_a_device_error(calls: CallClient, number: int) -> None:
     with pytest.raises(DeviceError, match=f"look at x: {os.strerror(number)}"):
-        await calls.call(partial(fail, OSError(number, os.strerror(number))), 5, "look at x")
+        await calls.call(
+            partial(fail, OSError(number, os.strerror(number))), HANG_LIMIT_S, "look at x"
+        )
 
 
 @pytest.mark.parametrize(
@@ -96,11 +99,11 @@ async def test_any_oserror_of_a_call_is_a_device_error(calls: CallClient, number
 )
 async def test_what_would_end_a_loop_does_not(calls: CallClient, error: BaseException) -> None:
     with pytest.raises(DeviceError, match=type(error).__name__):
-        await calls.call(partial(fail, error), 5, "ask")
-    assert await calls.call(partial(abs, -1), 5, "count") == 1
+        await calls.call(partial(fail, error), HANG_LIMIT_S, "ask")
+    assert await calls.call(partial(abs, -1), HANG_LIMIT_S, "count") == 1
 
 
 async def test_an_answer_that_cannot_be_read_fails_its_caller_alone(calls: CallClient) -> None:
     with pytest.raises(VastskyError, match="cannot be read: ValueError"):
-        await calls.call(Unreadable, 5, "ask")
-    assert await calls.call(partial(abs, -1), 5, "count") == 1
+        await calls.call(Unreadable, HANG_LIMIT_S, "ask")
+    assert await calls.call(partial(abs, -1), HANG_LIMIT_S, "count") == 1

@@ -7,7 +7,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
@@ -15,11 +14,12 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
+from tests.waiting import HANG_LIMIT_S, block_until, has_exited, until
 from vastskyd.kernel import call_worker, direct_io, sysfs
 from vastskyd.kernel.call_client import STUCK_MAX, CallClient
 from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundError
 
-LIMIT_S = 10.0
+LIMIT_S = HANG_LIMIT_S
 
 
 @pytest_asyncio.fixture
@@ -67,41 +67,35 @@ def answer_with_what_cannot_travel() -> Callable[[], int]:
     return lambda: 1
 
 
-async def until(check: Callable[[], bool]) -> None:
-    async with asyncio.timeout(LIMIT_S):
-        while not check():  # noqa: ASYNC110 - another process ends without an event here
-            await asyncio.sleep(0.01)
-
-
 async def test_answers_and_errors_pass_through(calls: CallClient) -> None:
-    assert await calls.call(partial(divmod, 7, 2), 5, "divide") == (3, 1)
+    assert await calls.call(partial(divmod, 7, 2), LIMIT_S, "divide") == (3, 1)
     with pytest.raises(BusyError, match="in use") as refused:
-        await calls.call(refuse, 5, "ask")
+        await calls.call(refuse, LIMIT_S, "ask")
     assert refused.value.hint == "wait"
     with pytest.raises(NotFoundError):
-        await calls.call(partial(direct_io.read, "/dev/nonexistent", 0, 4096), 5, "read")
+        await calls.call(partial(direct_io.read, "/dev/nonexistent", 0, 4096), LIMIT_S, "read")
     with pytest.raises(DeviceError, match="list: No such file"):
-        await calls.call(partial(os.listdir, "/nonexistent"), 5, "list")
+        await calls.call(partial(os.listdir, "/nonexistent"), LIMIT_S, "list")
 
 
 async def test_an_error_of_the_program_says_where_it_was(calls: CallClient) -> None:
     with pytest.raises(ZeroDivisionError) as failed:
-        await calls.call(fail, 5, "fail")
+        await calls.call(fail, LIMIT_S, "fail")
     assert "in fail" in "".join(failed.value.__notes__)
     with pytest.raises(DeviceError, match="OddError: this that"):
-        await calls.call(fail_oddly, 5, "fail")
+        await calls.call(fail_oddly, LIMIT_S, "fail")
     with pytest.raises(Exception, match="pickle"):
-        await calls.call(answer_with_what_cannot_travel, 5, "fail")
-    assert await calls.call(partial(abs, -1), 5, "count") == 1
+        await calls.call(answer_with_what_cannot_travel, LIMIT_S, "fail")
+    assert await calls.call(partial(abs, -1), LIMIT_S, "count") == 1
 
 
 async def test_large_frames_pass_and_too_large_ones_are_refused(calls: CallClient) -> None:
     megabyte = bytes(range(256)) * 4096
-    assert await calls.call(partial(bytes.upper, megabyte), 30, "copy") == megabyte.upper()
+    assert await calls.call(partial(bytes.upper, megabyte), LIMIT_S, "copy") == megabyte.upper()
     with pytest.raises(DeviceError, match="too long"):
-        await calls.call(partial(len, bytes(call_worker.FRAME_MAX_BYTES)), 30, "count")
+        await calls.call(partial(len, bytes(call_worker.FRAME_MAX_BYTES)), LIMIT_S, "count")
     with pytest.raises(DeviceError, match="too long"):
-        await calls.call(partial(bytes, call_worker.FRAME_MAX_BYTES), 30, "make")
+        await calls.call(partial(bytes, call_worker.FRAME_MAX_BYTES), LIMIT_S, "make")
 
 
 async def test_a_late_call_is_given_up_and_its_lane_closed_until_it_returns(
@@ -110,21 +104,21 @@ async def test_a_late_call_is_given_up_and_its_lane_closed_until_it_returns(
     with pytest.raises(LateError, match=r"suspend x: the kernel did not answer within 0\.1 s"):
         await calls.call(partial(passes, gate), 0.1, "suspend x", exclusive_key="x")
     with pytest.raises(LateError, match="an earlier call has not returned: suspend x"):
-        await calls.call(partial(abs, 1), 5, "resume x", exclusive_key="x")
-    assert await calls.call(partial(abs, 1), 5, "resume y", exclusive_key="y") == 1
-    open_gate(gate)
+        await calls.call(partial(abs, 1), LIMIT_S, "resume x", exclusive_key="x")
+    assert await calls.call(partial(abs, 1), LIMIT_S, "resume y", exclusive_key="y") == 1
+    await until(lambda: is_opened(gate))
     await until(lambda: not calls.at_work("x"))
-    assert await calls.call(partial(abs, 2), 5, "resume x", exclusive_key="x") == 2
+    assert await calls.call(partial(abs, 2), LIMIT_S, "resume x", exclusive_key="x") == 2
 
 
 async def test_the_number_of_sleeping_calls_is_bounded(calls: CallClient, gate: Path) -> None:
     sleeping = [
-        asyncio.create_task(calls.call(partial(passes, gate, "well"), 30, "wait"))
+        asyncio.create_task(calls.call(partial(passes, gate, "well"), LIMIT_S, "wait"))
         for _ in range(STUCK_MAX)
     ]
     await asyncio.sleep(0)
     with pytest.raises(DeviceError, match="have not returned"):
-        await calls.call(partial(abs, 1), 5, "one more")
+        await calls.call(partial(abs, 1), LIMIT_S, "one more")
 
     async def let_through() -> None:
         while not all(task.done() for task in sleeping):
@@ -140,11 +134,12 @@ async def test_the_number_of_sleeping_calls_is_bounded(calls: CallClient, gate: 
 async def test_a_call_is_at_work_until_it_returns_whoever_waits(
     calls: CallClient, gate: Path
 ) -> None:
-    waiting = asyncio.create_task(calls.call(partial(passes, gate), 5, "wait", exclusive_key="x"))
-    await asyncio.sleep(0.05)
-    assert calls.at_work("x")
+    waiting = asyncio.create_task(
+        calls.call(partial(passes, gate), LIMIT_S, "wait", exclusive_key="x")
+    )
+    await until(lambda: calls.at_work("x"))
     waiting.cancel()
-    await asyncio.sleep(0.05)
+    await asyncio.wait([waiting])
     assert calls.at_work("x")
     await until(lambda: is_opened(gate))
     await until(lambda: not calls.at_work("x"))
@@ -160,17 +155,17 @@ def is_opened(gate: Path) -> bool:
 
 
 async def test_the_end_of_the_process_fails_all_calls(calls: CallClient, gate: Path) -> None:
-    pid = await calls.call(os.getpid, 5, "ask")
+    pid = await calls.call(os.getpid, LIMIT_S, "ask")
     assert sysfs.attribute(Path(f"/proc/{pid}/comm")) == "vastskyd-kernel"
-    sleeping = asyncio.create_task(calls.call(partial(passes, gate), 30, "wait"))
+    sleeping = asyncio.create_task(calls.call(partial(passes, gate), LIMIT_S, "wait"))
     await asyncio.sleep(0)
     os.kill(pid, signal.SIGTERM)  # ignored: the worker ends with its parent
-    assert await calls.call(os.getpid, 5, "ask") == pid
+    assert await calls.call(os.getpid, LIMIT_S, "ask") == pid
     os.kill(pid, signal.SIGKILL)
     async with asyncio.timeout(LIMIT_S):
         with pytest.raises(DeviceError, match="process that makes kernel calls has ended"):
             await calls.ended()
-    for task in (sleeping, asyncio.create_task(calls.call(os.getpid, 5, "ask"))):
+    for task in (sleeping, asyncio.create_task(calls.call(os.getpid, LIMIT_S, "ask"))):
         with pytest.raises(DeviceError, match="has ended"):
             await task
 
@@ -183,7 +178,7 @@ held = open(sys.argv[1], "w")
 fcntl.flock(held, fcntl.LOCK_EX)
 async def main():
     async with call_client.CallClient(process) as made:
-        print(await made.call(os.getpid, 5, "ask"), flush=True)
+        print(await made.call(os.getpid, 60, "ask"), flush=True)
         await made.call(functools.partial(open, sys.argv[2]), 600, "sleep")
 asyncio.run(main())
 """
@@ -203,7 +198,4 @@ def test_it_ends_with_its_maker_who_waits_for_nothing(tmp_path: Path, gate: Path
         maker.wait(LIMIT_S)
     with lock.open() as file:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    end = time.monotonic() + LIMIT_S
-    while Path(f"/proc/{pid}").exists():
-        assert time.monotonic() < end
-        time.sleep(0.01)
+    block_until(lambda: has_exited(pid))

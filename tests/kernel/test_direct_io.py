@@ -12,12 +12,13 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.calls_here import CallsHere
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel import direct_io
 from vastskyd.kernel.direct_io import BLOCK_BYTES
 from vastskyd.model.disk_metadata import SLOT_BYTES, SLOT_OFFSETS_BYTES
 from vastskyd.udev.discovery import LinuxDisks
 
-LIMIT_S = 10.0
+LIMIT_S = HANG_LIMIT_S
 # After this program is killed, its child holds the lock, as a thread that sleeps in the kernel
 # would.
 WRITER = """

@@ -9,6 +9,7 @@ from typing import cast
 
 import pytest
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.errors import DeviceError
 from vastskyd.node.kernel_events import KernelEvents
 from vastskyd.transports.nbd.initiator import LinuxNbd
@@ -45,7 +46,7 @@ def told() -> Iterator[Told]:
 
 async def news_until(events: KernelEvents, done: Callable[[], bool]) -> None:
     """Waits for the condition. Events of this host's own devices may arrive in between."""
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(HANG_LIMIT_S):
         while not done():
             await events.wait(1)
 

@@ -4,14 +4,14 @@ import os
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.kernel.loops import loop_device, nobody_looks_for_one
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel import kill_writers
 from vastskyd.model.units import MIB
 
@@ -70,13 +70,6 @@ def test_a_file_on_the_device(tmp_path: Path, does: str, writes: bool) -> None:
         assert not is_found(child.pid, frozenset({"4095:1"}))
 
 
-def _until(so: Callable[[], bool]) -> None:
-    for _ in range(100):
-        if so():
-            return
-        time.sleep(0.05)
-
-
 @pytest.mark.parametrize(("does", "ended"), [(_WRITE, True), (_MAP, True), (_READ, False)])
 def test_who_has_the_device_itself(tmp_path: Path, does: str, ended: bool) -> None:
     with loop_device(tmp_path, MIB) as device, program(Path(device), does) as child:
@@ -84,7 +77,6 @@ def test_who_has_the_device_itself(tmp_path: Path, does: str, ended: bool) -> No
             said = kill_writers.end_writers(Path(device).name)
         assert [f"(pid {child.pid})" in each for each in said] == ([True] if ended else [])
         if ended:
-            _until(lambda: child.poll() is not None)
-            assert child.poll() == -signal.SIGKILL
+            assert child.wait(HANG_LIMIT_S) == -signal.SIGKILL
         else:
             assert child.poll() is None

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel.leftover_processes import end_leftovers
 
 OWN = {"SYSTEMD_EXEC_PID": str(os.getpid())}
@@ -41,7 +42,7 @@ def test_all_others_in_the_units_group_are_ended(
     (tree.proc / str(sleeper.pid)).mkdir()
     (tree.proc / str(sleeper.pid) / "comm").write_text("mdadm\n")
     assert tree.end(OWN) == (f"mdadm (pid {sleeper.pid})",)
-    assert sleeper.wait(10) == -9
+    assert sleeper.wait(HANG_LIMIT_S) == -9
     assert tree.end(OWN) == ()
 
 

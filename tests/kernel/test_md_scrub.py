@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel.md.scrub import locked
 from vastskyd.model.errors import BusyError, NotFoundError
 
@@ -38,6 +39,6 @@ def test_the_lock_of_a_killed_program_goes_with_it(tmp_path: Path) -> None:
         with pytest.raises(BusyError), locked(str(leg)):
             raise AssertionError
         os.kill(program.pid, signal.SIGKILL)
-        program.wait(10)
+        program.wait(HANG_LIMIT_S)
     with locked(str(leg)):
         pass

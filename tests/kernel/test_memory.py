@@ -1,12 +1,11 @@
 """Checks in /proc that a process has locked its memory."""
 
-import os
 import re
 import subprocess
 import sys
 from pathlib import Path
 
-import pytest
+from tests.requirements import CAP_IPC_LOCK, require_capability
 
 ROOT = Path(__file__).resolve().parents[2]
 CAP_SYS_RESOURCE = 24
@@ -47,8 +46,7 @@ def kib(status: str, key: str) -> int:
 
 
 def test_all_memory_is_locked_also_what_comes_later() -> None:
-    if os.getuid() != 0:
-        pytest.fail("to lock memory this test needs root")
+    require_capability(CAP_IPC_LOCK, "lock memory")
     done = started("")
     assert "locked" not in done.stderr
     assert kib(done.stdout, "VmLck") > 8 * 1024

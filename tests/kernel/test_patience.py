@@ -30,7 +30,8 @@ def test_a_call_that_ends_in_time() -> None:
         patience.within(LONG_S, "dm", lambda: os.stat("/nonexistent"))
 
 
-def test_a_wait_in_the_kernel_is_ended_by_a_signal() -> None:
+def test_a_wait_in_the_kernel_is_ended_by_a_signal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(patience, "_INTERRUPTS", int(LONG_S / patience._INTERRUPT_PAUSE_S))
     reading, writing = os.pipe()
     libc = ctypes.CDLL(None, use_errno=True)
 

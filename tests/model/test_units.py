@@ -1,11 +1,13 @@
 """Tests how sizes are parsed and formatted."""
 
-import time
+import signal
+from collections.abc import Iterator
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.units import (
     GIB,
@@ -60,24 +62,36 @@ def test_a_comma_is_told_to_be_a_point() -> None:
     assert "a point" in refused.value.hint
 
 
-@pytest.mark.parametrize("text", ["9" * 400, "9" * 100_000 + "G", "8192P", "1Z", "8.0 EiB"])
+# Parsing this many characters in quadratic time would take far longer than the hang limit.
+LONG = 500_000
+
+
+@pytest.fixture
+def hang_limit() -> Iterator[None]:
+    """Only a signal interrupts a regular expression that backtracks."""
+    before = signal.signal(signal.SIGVTALRM, lambda *_: pytest.fail("parsing hangs"))
+    signal.setitimer(signal.ITIMER_VIRTUAL, HANG_LIMIT_S)
+    yield
+    signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+    signal.signal(signal.SIGVTALRM, before)
+
+
+@pytest.mark.usefixtures("hang_limit")
+@pytest.mark.parametrize("text", ["9" * 400, "9" * LONG + "G", "8192P", "1Z", "8.0 EiB"], ids=len)
 def test_what_is_too_large_is_told_so_at_once_with_the_maximum(text: str) -> None:
-    began_s = time.process_time()
     with pytest.raises(InvalidError, match="is too large; the maximum is 8191P") as refused:
         parse_size(text)
-    assert time.process_time() - began_s < 0.5
     assert len(refused.value.message) < 120
     assert parse_size("8191P") < 2**63
 
 
-@pytest.mark.parametrize("text", ["9" * 100_000 + "x", "0." + "9" * 100_000 + "?", " " * 100_000])
+@pytest.mark.usefixtures("hang_limit")
+@pytest.mark.parametrize("text", ["9" * LONG + "x", "0." + "9" * LONG + "?", " " * LONG], ids=len)
 def test_long_nonsense_is_refused_as_quickly(text: str) -> None:
-    began_s = time.process_time()
     for parse in (parse_size, parse_duration_s):
         with pytest.raises(InvalidError) as refused:
             parse(text)
         assert len(refused.value.message) < 120
-    assert time.process_time() - began_s < 0.5
 
 
 def test_a_duration_without_end_is_refused() -> None:

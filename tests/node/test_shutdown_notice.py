@@ -5,6 +5,7 @@ import logging
 
 import pytest
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
@@ -22,14 +23,16 @@ HOST = NodeId("s1")
         ("echo running", False),
         ("echo degraded; exit 1", False),
         ("exit 4", False),
-        ("sleep 60", False),
+        ("sleep 60; echo stopping", False),
     ],
 )
 async def test_a_restart_of_vastskyd_alone_is_told_apart(
     monkeypatch: pytest.MonkeyPatch, command: str, is_ending: bool
 ) -> None:
     monkeypatch.setattr(shutdown_notice, "_STATES", ("sh", "-c", command))
-    monkeypatch.setattr(shutdown_notice, "_ASK_TIMEOUT_S", 1.0)
+    monkeypatch.setattr(
+        shutdown_notice, "_ASK_TIMEOUT_S", 0.05 if "sleep" in command else HANG_LIMIT_S
+    )
     assert await is_shutting_down() == is_ending
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.packages.built import tool
+from tests.requirements import require_program
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = {page.name.removesuffix(".md"): page for page in (ROOT / "docs/man").glob("*.md")}
@@ -16,6 +17,8 @@ ROFF = re.compile(r"\\f(?:\(..|.)|\\&|\\(.)")
 @pytest.fixture(scope="module")
 def pages(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """By the script that both kinds of package are built with."""
+    require_program("go-md2man", "go-md2man")
+    require_program("msgfmt", "gettext")
     top = tmp_path_factory.mktemp("installed")
     tool("env", "-C", ROOT, "sh", "packaging/install-system-files", top)
     return {page.name: page.read_text() for page in (top / "usr/share/man").glob("man?/*")}

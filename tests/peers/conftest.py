@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.idle_time_loop import pytest_asyncio_loop_factories  # noqa: F401 - a hook
 from tests.peers.lab import CLUSTER, NOW_S, Lab
 from vastskyd.peers.ca import CertificateAuthority
 

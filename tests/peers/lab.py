@@ -13,6 +13,9 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from tests.free_port import free_port
+from tests.waiting import HANG_LIMIT_S
+from tests.waiting import until as until  # noqa: PLC0414 - re-exported
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.peer_requests import Join, Joined
 from vastskyd.model.record import Record
@@ -30,7 +33,7 @@ T = TypeVar("T")
 CLUSTER = ClusterId("c0ffee00c0ffee00")
 NOW_S = time.time()
 HOST = "127.0.0.1"
-BOUND_S = 20.0
+BOUND_S = HANG_LIMIT_S
 
 M1 = NodeId("m1")
 S1 = NodeId("s1")
@@ -49,14 +52,6 @@ QUICK = WireLimits(
     stagger_s=0.1,
     call_stagger_s=0.1,
 )
-
-
-async def until(condition: Callable[[], bool], what: str = "") -> None:
-    """Waits for the condition, at most BOUND_S."""
-    deadline_s = time.monotonic() + BOUND_S
-    while not condition():
-        assert time.monotonic() < deadline_s, f"never came true: {what or condition}"
-        await asyncio.sleep(0.005)
 
 
 async def soon(work: Awaitable[T]) -> T:
@@ -141,7 +136,7 @@ class Lab:
             HubOptions(
                 identity=Identity(cluster, node, f"boot-{node}"),
                 tls_directory=directory or self.enrol(node),
-                port=port,
+                port=port or free_port(),  # stays reserved while a test restarts the node
                 host=HOST,
                 limits=limits,
                 admit=admit,

@@ -9,6 +9,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import NameOID
 
 from tests.peers.lab import CLUSTER, NOW_S, S1, S2
+from tests.requirements import require_program
 from vastskyd.model.errors import DamagedError, InvalidError, NotFoundError
 from vastskyd.peers.ca import (
     CertificateAuthority,
@@ -125,6 +126,7 @@ def test_a_directory_without_or_with_wrong_files_is_told(
 def test_openssl_agrees_by_its_strict_rules(ca: CertificateAuthority, tmp_path: Path) -> None:
     key = NodeKey.create()
     key.save(tmp_path, ca.issue(key.csr_pem(), S1, ("10.0.0.1",), NOW_S), ca.certificate_pem)
+    require_program("openssl", "openssl")
     for purpose in ("sslserver", "sslclient"):
         command = ["openssl", "verify", "-x509_strict", "-purpose", purpose, "-CAfile"]
         files = [str(tmp_path / "ca-cert.pem"), str(tmp_path / "server-cert.pem")]

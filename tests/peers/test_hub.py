@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.free_port import free_port
 from tests.peers.lab import (
     BOUND_S,
     CLUSTER,
@@ -52,8 +53,7 @@ async def test_a_session_comes_again_after_the_peer_restarted(lab: Lab) -> None:
 
 
 async def test_a_session_comes_as_soon_as_the_peer_is_there(lab: Lab) -> None:
-    with socket.create_server((HOST, 0)) as taken:
-        port = taken.getsockname()[1]
+    port = free_port()
     storage = await lab.node(S1)
     storage.hub.keep(M1, (HOST,), port)
     await until(lambda: len(lab.log.events("unreachable")) == 1)

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.loops import flushes, loop_device
+from tests.requirements import require_program
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.units import MIB
 from vastskyd.store import identity_file, sqlite
@@ -23,7 +24,7 @@ def disk(tmp_path: Path) -> Iterator[tuple[str, Path]]:
     with loop_device(tmp_path, 32 * MIB) as device:
         place = tmp_path / "mounted"
         place.mkdir()
-        subprocess.run(["mkfs.ext4", "-q", device], check=True)
+        subprocess.run([require_program("mkfs.ext4", "e2fsprogs"), "-q", device], check=True)
         subprocess.run(["mount", device, place], check=True)
         try:
             yield device, place

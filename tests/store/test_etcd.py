@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.etcd import EtcdHost, one_member
+from tests.free_port import free_port
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.errors import NoSpaceError, NotLeadingError, UnreachableError
 from vastskyd.model.ids import ClusterId, NodeId
@@ -64,7 +65,10 @@ def new_authority() -> CertificateAuthority:
 
 
 @pytest.fixture
-async def hosts(tmp_path: Path) -> AsyncIterator[list[ManagerHost]]:
+async def hosts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[list[ManagerHost]]:
+    monkeypatch.setattr("vastskyd.store.etcd.members.PORT", free_port())
     authority = new_authority()
     made = [ManagerHost(tmp_path, number, authority) for number in range(1, 5)]
     yield made
@@ -84,6 +88,16 @@ async def add(leader: ManagerHost, other: ManagerHost) -> None:
             except UnreachableError:  # etcd wants some time between two of them
                 pass
             await asyncio.sleep(0.2)
+
+
+async def remove(leader: ManagerHost, dead: ManagerHost) -> None:
+    """etcd refuses until it has noticed that the member is dead, to protect its quorum."""
+    async with asyncio.timeout(LIMIT_S):
+        while True:
+            try:
+                return await leader.members.remove(dead.address)
+            except UnreachableError:
+                await asyncio.sleep(0.1)
 
 
 async def is_led(host: ManagerHost, leader: NodeId) -> None:
@@ -111,7 +125,7 @@ async def test_members_come_and_go_while_records_are_written(hosts: list[Manager
     assert set((await first.members.members()).values()) == {True}
     third.etcd.kill()
     await store.commit_in_thread((("volumes", "v3", b"three"),), (("volumes", "v1"),))
-    await first.members.remove(third.address)
+    await remove(first, third)
     await add(first, fourth)
     assert set(await first.members.members()) == {h.address for h in (first, second, fourth)}
     # The leader's host is lost: another one has all that was committed, and the old store is void.
@@ -156,6 +170,7 @@ async def test_a_standby_has_the_records_before_it_leads(
         pytest.fail("it reads all records")
 
     monkeypatch.setattr("vastskyd.store.etcd.records.read_records", refuse)
+    monkeypatch.setattr("vastskyd.store.etcd.records._FOLLOW_TIMEOUT_S", LIMIT_S)
     after = await second.records.open()
     last = {("volumes", f"n{number}", b"%d" % number) for number in (297, 298, 299)}
     assert set(after.rows()) == {*ROWS, *last}

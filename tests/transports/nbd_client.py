@@ -15,6 +15,10 @@ class RefusedError(Exception):
     """The server refused, or hung up."""
 
 
+def _header(command: int, offset: int, length: int) -> bytes:
+    return struct.pack(">IHHQQI", 0x25609513, 0, command, 7, offset, length)
+
+
 class NbdClient:
     def __init__(self, port: int, export: str, tls: ssl.SSLContext | None = None) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port), timeout=5)
@@ -50,6 +54,13 @@ class NbdClient:
     def write(self, offset: int, content: bytes) -> None:
         self._request(1, offset, len(content), content)
 
+    def begin_write(self, offset: int, length: int) -> None:
+        """Sends only the header. `finish_write` sends the data."""
+        self._socket.sendall(_header(1, offset, length))
+
+    def finish_write(self, content: bytes) -> None:
+        self._exchange(content)
+
     def flush(self) -> None:
         self._request(3, 0, 0)
 
@@ -58,9 +69,11 @@ class NbdClient:
         return self._receive(length)
 
     def _request(self, command: int, offset: int, length: int, content: bytes = b"") -> None:
-        header = struct.pack(">IHHQQI", 0x25609513, 0, command, 7, offset, length)
+        self._exchange(_header(command, offset, length) + content)
+
+    def _exchange(self, sent: bytes) -> None:
         try:
-            self._socket.sendall(header + content)
+            self._socket.sendall(sent)
         except OSError as error:
             raise RefusedError(str(error)) from error
         magic, failure, cookie = struct.unpack(">IIQ", self._receive(16))

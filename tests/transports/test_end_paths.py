@@ -10,6 +10,7 @@ import pytest
 from tests.contract.exports_world import QemuWorld, qemu_world
 from tests.transports.holding_disk import HoldingDisk
 from tests.transports.nbd_client import NbdClient, RefusedError
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
@@ -65,7 +66,7 @@ async def test_nothing_old_comes_after_paths_have_ended(
     old = NbdClient(server.port, EXPORT.name)
     for _ in range(sent):
         send_write(old, b"1" * BLOCK)
-    assert await asyncio.to_thread(disk.taken.acquire, timeout=10)
+    assert await asyncio.to_thread(disk.taken.acquire, timeout=HANG_LIMIT_S)
     old.close()
     with pytest.raises(BusyError):
         await world.exports.end_paths(HEAD, EXPORT.extent, EXPORT.epoch)

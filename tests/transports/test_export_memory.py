@@ -1,9 +1,9 @@
 """Tests that the export server keeps the memory for requests, which the unit tells it to do."""
 
-import asyncio
+import mmap
 from pathlib import Path
 
-from tests.contract.exports_world import DEVICE_BYTES, QemuWorld, qemu_world
+from tests.contract.exports_world import QemuWorld, qemu_world
 from tests.transports.nbd_client import NbdClient
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
@@ -13,24 +13,27 @@ EXPORT = Export(HEAD, ExtentId("1" * 16), 3, "1" * 16 + "-" + "a" * 32)
 LARGEST = b"y" * (512 << 10)
 """A head sends no larger request."""
 AT_A_TIME, WRITES = 8, 20
-PAGE_BYTES = 4096
+PAGE_BYTES = mmap.PAGESIZE
 
 
-def page_faults(world: QemuWorld) -> int:
-    """The server's, without those that read a file (proc_pid_stat(5): minflt)."""
+def repeated_faults(world: QemuWorld) -> int:
+    """Returns the server's minor page faults less its resident anonymous pages. Growth of the heap
+    and new threads, which depend on scheduling, add to both."""
     (process,) = world.systemd.processes.values()
-    text = Path(f"/proc/{process.pid}/stat").read_text()
-    return int(text.rpartition(")")[2].split()[7])
+    stat = Path(f"/proc/{process.pid}/stat").read_text()
+    memory = Path(f"/proc/{process.pid}/smaps_rollup").read_text()
+    resident_bytes = int(memory.partition("Anonymous:")[2].split()[0]) * 1024
+    return int(stat.rpartition(")")[2].split()[7]) - resident_bytes // PAGE_BYTES
 
 
-async def write_much(clients: list[NbdClient]) -> None:
-    def write(client: NbdClient, offset: int) -> None:
-        for _ in range(WRITES):
-            client.write(offset, LARGEST)
-
-    offsets = range(0, DEVICE_BYTES, len(LARGEST))
-    writes = zip(clients, offsets, strict=False)
-    await asyncio.gather(*(asyncio.to_thread(write, *each) for each in writes))
+async def write_much(world: QemuWorld, clients: list[NbdClient]) -> None:
+    """In each round the server allocates a buffer for every client, and then frees all of them."""
+    for _ in range(WRITES):
+        for number, client in enumerate(clients):
+            client.begin_write(number * len(LARGEST), len(LARGEST))
+        await world.exports.exports()  # a round trip through the server's event loop
+        for client in clients:
+            client.finish_write(LARGEST)
 
 
 async def test_large_requests_cause_few_page_faults() -> None:
@@ -39,10 +42,10 @@ async def test_large_requests_cause_few_page_faults() -> None:
         await world.exports.ensure_server(server)
         await world.exports.add(EXPORT, disk)
         clients = [NbdClient(server.port, EXPORT.name) for _ in range(AT_A_TIME)]
-        await write_much(clients)
-        before = page_faults(world)
-        await write_much(clients)
-        found = page_faults(world) - before
+        await write_much(world, clients)
+        before = repeated_faults(world)
+        await write_much(world, clients)
+        found = repeated_faults(world) - before
         for client in clients:
             client.close()
         await world.exports.remove(HEAD, EXPORT.extent)

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.errors import (
     DeniedError,
     DeviceError,
@@ -34,13 +35,13 @@ def against(content: bytes, *, hold: bool = False) -> tuple[Negotiated, bytes, b
     """Returns what was negotiated, what the server received, and what is left in the client's
     socket."""
     client, server = socket.socketpair()
-    client.settimeout(0.2 if hold else 5)
+    client.settimeout(0.2 if hold else HANG_LIMIT_S)
+    server.sendall(content)
+    if not hold:
+        server.shutdown(socket.SHUT_WR)
     heard = bytearray()
 
     def serve() -> None:
-        server.sendall(content)
-        if not hold:
-            server.shutdown(socket.SHUT_WR)
         while chunk := server.recv(4096):
             heard.extend(chunk)
 
@@ -52,7 +53,7 @@ def against(content: bytes, *, hold: bool = False) -> tuple[Negotiated, bytes, b
         return negotiated, bytes(heard), rest
     finally:
         client.shutdown(socket.SHUT_RDWR)
-        thread.join(5)
+        thread.join(HANG_LIMIT_S)
         client.close()
         server.close()
 

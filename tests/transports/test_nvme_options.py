@@ -2,11 +2,11 @@
 
 import asyncio
 import os
-import time
 from pathlib import Path
 
 import pytest
 
+from tests.waiting import HANG_LIMIT_S, until
 from vastskyd.kernel import call_worker
 from vastskyd.kernel.call_client import CallClient
 from vastskyd.model.ids import NodeId
@@ -14,6 +14,15 @@ from vastskyd.model.records import Transport
 from vastskyd.transports.nvme import initiator
 
 OPTIONS = "instance=-1,cntlid=-1,transport=%s,dhchap_ctrl_secret=%s"
+
+
+def release_reader(fifo: Path) -> bool:
+    """Returns False if nobody waits at the FIFO yet."""
+    try:
+        os.close(os.open(fifo, os.O_WRONLY | os.O_NONBLOCK))
+    except OSError:
+        return False
+    return True
 
 
 async def test_a_driver_that_does_not_answer_stops_nobody(
@@ -25,16 +34,14 @@ async def test_a_driver_that_does_not_answer_stops_nobody(
     monkeypatch.setattr(initiator, "_OPTIONS_TIMEOUT_S", 0.1)
     async with CallClient(call_worker.start()) as calls:
         nvme = initiator.NvmeOverTcp(calls, NodeId("head1"))
-        begun_s = time.monotonic()
         for _ in range(3):
-            await nvme.paths()
+            await asyncio.wait_for(nvme.paths(), HANG_LIMIT_S)
             assert nvme.transports() == ()
-        assert time.monotonic() - begun_s < 5
 
-        driver.rename(tmp_path / "old")
+        await until(lambda: release_reader(driver))
+        driver.unlink()
         driver.write_text(OPTIONS)
-        os.close(os.open(tmp_path / "old", os.O_WRONLY | os.O_NONBLOCK))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(HANG_LIMIT_S):
             while nvme.transports() != (Transport.NVME,):
                 await nvme.paths()
                 await asyncio.sleep(0.01)

@@ -5,7 +5,6 @@ import asyncio
 import os
 import signal
 import ssl
-import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
@@ -13,9 +12,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tests.contract.exports_world import QemuWorld, free_port, qemu_world
+from tests.contract.exports_world import QemuWorld, qemu_world
+from tests.free_port import free_port
 from tests.transports.authority import Authority
 from tests.transports.nbd_client import NbdClient, RefusedError
+from tests.waiting import until
 from vastskyd.model.errors import DamagedError, DeviceError, InvalidError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.records import Encryption
@@ -147,15 +148,22 @@ async def test_a_port_in_use_is_told_and_tried_again(world: QemuWorld) -> None:
 async def test_a_server_that_was_not_set_up_to_its_end_is_replaced(world: QemuWorld) -> None:
     """vastskyd was killed after it had started the server, and before it had sent all settings."""
     await world.systemd(("systemctl", "start", UNIT), 5)
-    async with asyncio.timeout(10):
-        await asyncio.to_thread(_wait_for, socket_of(world))
+    await until(socket_of(world).exists)
     await served(world)
     assert await world.exports.exports() == (EXPORT,)
 
 
-def _wait_for(path: Path) -> None:
-    while not path.exists():
-        time.sleep(0.01)
+def freeze_server(world: QemuWorld, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Shortens the QMP timeout for the frozen server only, not for its successor."""
+    stop, timeout_s = world.systemd.stop, target.QMP_TIMEOUT_S
+
+    async def kill_server(unit: str, **_: bool) -> None:
+        monkeypatch.setattr(target, "QMP_TIMEOUT_S", timeout_s)
+        await stop(unit, kill=True)
+
+    monkeypatch.setattr(target, "QMP_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(world.systemd, "stop", kill_server)
+    world.systemd.processes[UNIT].send_signal(signal.SIGSTOP)
 
 
 async def test_an_add_that_was_interrupted_is_made_good(world: QemuWorld) -> None:
@@ -175,8 +183,7 @@ async def test_a_stuck_server_is_seen_hangs_nobody_and_is_fenced_all_the_same(
     world: QemuWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await served(world)
-    monkeypatch.setattr(target, "QMP_TIMEOUT_S", 0.3)
-    world.systemd.processes[UNIT].send_signal(signal.SIGSTOP)
+    freeze_server(world, monkeypatch)
     assert await world.exports.servers() == (HEAD1,)
     with pytest.raises(UnreachableError):
         await world.exports.exports()
@@ -205,8 +212,7 @@ async def test_a_stuck_server_is_replaced(
     world: QemuWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = await served(world)
-    monkeypatch.setattr(target, "QMP_TIMEOUT_S", 0.3)
-    world.systemd.processes[UNIT].send_signal(signal.SIGSTOP)
+    freeze_server(world, monkeypatch)
     await world.exports.ensure_server(server)
     assert await world.exports.exports() == ()
 

@@ -7,11 +7,15 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.loops import loop_device
+from tests.requirements import require_program
 from tests.udev.udevd import OURS, Udevd, private_udevd
 from vastskyd.model.device_names import VolumeDeviceName, volume_dm_name
 from vastskyd.model.disk_metadata import SLOT_MAGIC, SLOT_OFFSETS_BYTES
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import MIB
+
+# The udev under test is in the lab's Debian 13 root, which is downloaded on first use.
+pytestmark = pytest.mark.packages
 
 SIZE = 96 * MIB
 
@@ -67,7 +71,9 @@ def test_something_like_our_mark_is_none(udevd: Udevd, disk: str) -> None:
 
 def test_what_was_put_there_since_goes_first(udevd: Udevd, disk: str) -> None:
     """A file system was created on a former vastsky disk, whose slots are still intact."""
-    subprocess.run(["mkfs.ext4", "-q", "-F", disk], check=True, timeout=30)
+    subprocess.run(
+        [require_program("mkfs.ext4", "e2fsprogs"), "-q", "-F", disk], check=True, timeout=30
+    )
     put(disk, SLOT_OFFSETS_BYTES[0], SLOT_MAGIC)
     found = udevd.properties(disk)
     assert found["ID_FS_TYPE"] == "ext4"

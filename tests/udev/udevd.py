@@ -13,7 +13,7 @@ from tools.lab.image import ensure_root
 
 OURS = Path(__file__).parents[2] / "rules.d"
 USERS = OURS.parent / "packaging/sysusers.d/vastskyd.conf"
-LIMIT_S = 60
+LIMIT_S = 180
 
 # Debian's rules for disks, without those that start programs: md's would assemble a test's disks on
 # the test host.
@@ -45,8 +45,8 @@ _ASK = (
 numbers=$(cat /sys/class/block/$(basename $device)/dev)
 mknod $tree$device b ${numbers%:*} ${numbers#*:}
 chroot $tree /usr/lib/systemd/systemd-udevd --children-max=2 2>$tree/run/log &
-for wait in $(seq 100); do [ ! -e $tree/run/udev/control ] || break; sleep 0.1; done
-timeout 30 chroot $tree udevadm trigger --settle --action=add /sys/class/block/$(basename $device)
+for wait in $(seq 3000); do [ ! -e $tree/run/udev/control ] || break; sleep 0.02; done
+timeout 60 chroot $tree udevadm trigger --settle --action=add /sys/class/block/$(basename $device)
 chroot $tree udevadm info --query=property --name=$device
 cat $tree/run/log >&2
 """

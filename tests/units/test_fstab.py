@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.requirements import require_program
 from vastskyd.cli.local_attach import leave, take
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -28,6 +29,7 @@ def generated(tmp_path: Path, line: str) -> Path:
         place.mkdir()
     (tmp_path / "fstab").write_text(line + "\n")
     environment = os.environ | {"SYSTEMD_FSTAB": str(tmp_path / "fstab"), "SYSTEMD_IN_INITRD": "0"}
+    require_program(GENERATOR, "systemd")
     subprocess.run([GENERATOR, *places], env=environment, check=True, timeout=30)
     return places[0]
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.requirements import require_program, require_root
 from vastskyd.config.settings import Config
 from vastskyd.node.bootstrap import ca_directory, database, tls_directory
 from vastskyd.peers.ca import CA_CERT, DH_PARAMETERS, NODE_CERT, NODE_KEY
@@ -86,6 +87,7 @@ def test_each_unit_is_judged() -> None:
 
 
 def analyze(*words: str) -> subprocess.CompletedProcess[str]:
+    require_program("systemd-analyze", "systemd")
     return subprocess.run(
         ["systemd-analyze", "--no-pager", *words], capture_output=True, text=True, timeout=60,
         check=False,
@@ -164,6 +166,9 @@ def test_users_and_directories_are_those_of_the_units() -> None:
 
 @pytest.mark.parametrize("kind", ["sysusers", "tmpfiles"])
 def test_systemd_reads_users_and_directories(kind: str, tmp_path: Path) -> None:
+    require_program(f"systemd-{kind}", "systemd")
+    if kind == "tmpfiles":
+        require_root("change the owner of directories")
     (tmp_path / "etc").mkdir()
     options = ("--create",) if kind == "tmpfiles" else ()
     done = subprocess.run(
