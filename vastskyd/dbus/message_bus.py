@@ -117,6 +117,16 @@ class MessageBus(_NextBus):
         self._writer.sock = _PatientSocket(self._sock)
         self._next_read: asyncio.Handle | None = None
 
+    def _setup_socket(self) -> None:
+        """dbus-next leaves the socket open if it cannot connect."""
+        try:
+            super()._setup_socket()  # type: ignore[no-untyped-call]
+        except OSError:
+            if hasattr(self, "_stream"):
+                self._stream.close()
+                self._sock.close()
+            raise
+
     def _create_unmarshaller(self) -> _Reader:
         return _Reader(self._stream)
 
