@@ -319,3 +319,19 @@ def spec_of_other() -> ExtentSpec:
     other = spec(head=OTHER, key="o")
     there = (START_GRAIN + LENGTH // MIB) * MIB
     return msgspec.structs.replace(other, id=ExtentId("f" * 16), offset_bytes=there)
+
+
+def test_server_whose_second_start_timed_out_is_configured_later(monkeypatch) -> None:
+    async def body(store: Store) -> None:
+        async def times_out(server: ExportServer) -> None:
+            monkeypatch.undo()
+            await store.ports.exports.ensure_server(msgspec.structs.replace(server, port=0))
+            raise UnreachableError("the unit runs, but does not listen yet")
+
+        await store.converged(spec())
+        await store.converged(spec(head=None))
+        monkeypatch.setattr(store.ports.exports, "ensure_server", times_out)
+        await store.converged(spec(epoch=2))
+        assert [server.port for server in await store.ports.exports.running()] == [10900]
+
+    sim(body)

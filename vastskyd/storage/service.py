@@ -385,6 +385,8 @@ class StorageRole:
             if spec.head in running and self._servers.get(spec.head) == server:
                 continue
             asked = True
+            # After a failure the server may be running, but not configured.
+            self._servers.pop(spec.head, None)
             with self._retried(f"export server for {spec.head}"):
                 await self._exports.ensure_server(server)
                 self._servers[spec.head] = server

@@ -6,7 +6,7 @@ serve. The processes go on when vastskyd ends.
 
 import asyncio
 import contextlib
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -28,6 +28,8 @@ from vastskyd.transports.nbd.qmp import Qmp, QmpError, connect, listening, liste
 
 QMP_TIMEOUT_S = 5.0
 START_TIMEOUT_S = 10.0
+# A start that times out continues in systemd. It is cancelled only after so many attempts.
+START_ATTEMPTS = 12
 
 # systemd kills what does not stop in the unit's TimeoutStopSec.
 STOP_TIMEOUT_S = 45.0
@@ -57,6 +59,8 @@ class QemuExports:
         self._heads: defaultdict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._adding = asyncio.Lock()
         self._deaths = ExitWatcher()
+        # Of units that were started, but have not received a command yet.
+        self._start_attempts: Counter[NodeId] = Counter()
 
     # --- seeing ---------------------------------------------------------------------------
 
@@ -107,13 +111,15 @@ class QemuExports:
                 await qmp.execute("object-del", QMP_TIMEOUT_S, id=qmp_commands.SETTINGS_ID)
                 await _say(qmp, qmp_commands.write_settings(server))
             return
-        await self.stop_server(server.head)
+        if not 0 < self._start_attempts[server.head] < START_ATTEMPTS:
+            await self.stop_server(server.head)
         await self._admit(server)
         await self._start(server)
 
     async def stop_server(self, head: NodeId) -> None:
         """Stops the server and all of its exports. When this returns, the process has ended."""
         self._deaths.forget(head)
+        del self._start_attempts[head]
         await self._run(("systemctl", "stop", export_unit(head)), STOP_TIMEOUT_S)
         if listens(self._socket(head)):
             raise DeviceError(
@@ -154,6 +160,7 @@ class QemuExports:
 
     async def _start(self, server: ExportServer) -> None:
         unit = export_unit(server.head)
+        self._start_attempts[server.head] += 1
         await self._run(("systemctl", "start", unit), START_TIMEOUT_S)
         for _ in range(int(START_TIMEOUT_S / _POLL_S)):
             if listens(self._socket(server.head)):
@@ -165,6 +172,7 @@ class QemuExports:
                 hint=f"see `journalctl -u {unit}`",
             )
         async with self._server(server.head) as qmp:
+            del self._start_attempts[server.head]
             for command in qmp_commands.start_server(server, self._credentials_dir / unit):
                 await _say(qmp, command)
 
