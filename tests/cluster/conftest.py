@@ -37,13 +37,14 @@ def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
 
 
 @contextmanager
-def lent(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[None]:
+def lent(cluster: Cluster, request: pytest.FixtureRequest, generous: bool = True) -> Iterator[None]:
     """The shared cluster, with all hosts and disks as they should be. A test that fails is taken to
     have left something broken."""
     if not cluster.whole:
         cluster.mend()
         cluster.settings(rebuild_delay_s=REBUILD_DELAY_S)
     cluster.whole = False
+    cluster.use_timeouts(generous=generous)
     yield
     cluster.whole = request.node.stash.get(PASSED, False)
 
@@ -53,14 +54,12 @@ def empty(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[None]:
     """What tests that make their own volumes begin with: there is none."""
     with lent(cluster, request):
         cluster.delete_all()
-        cluster.use_timeouts(generous=True)
         yield
 
 
 @pytest.fixture
 def rows(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[None]:
     """What the rows of the fault matrix begin with. They measure the default timeouts."""
-    with lent(cluster, request):
-        cluster.use_timeouts(generous=False)
+    with lent(cluster, request, generous=False):
         ensure_volumes(cluster)
         yield

@@ -51,7 +51,6 @@ def test_a_volume_in_use_is_not_detached_and_its_user_is_named(cluster: Cluster)
             cluster["head2"].run(end)
 
 
-@pytest.mark.long
 def test_daemons_killed_half_way_through_an_attach(cluster: Cluster) -> None:
     """head2 builds the stack, store1 exports, head1 is the manager. And a detach takes away all
     that the attach made."""
@@ -130,7 +129,6 @@ def is_gone(guest: Guest, pid: str) -> bool:
     return guest.run(f"test -e /proc/{pid}", check=False).exit != 0
 
 
-@pytest.mark.long
 def test_a_disk_is_pulled_and_plugged_in_again_while_its_volume_is_detached(
     cluster: Cluster,
 ) -> None:

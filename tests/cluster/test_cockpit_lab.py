@@ -12,7 +12,7 @@ from tools.cluster.hosts import MANAGER
 from tools.lab.relay import relayed
 from vastskyd.model.records import AttachmentState
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 PORT = 9090
 PASSWORD = "correct horse"

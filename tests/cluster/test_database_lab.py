@@ -7,7 +7,7 @@ from tests.cluster.test_snapshots_lab import CHECK, DATABASE
 from tools.cluster.cluster import Cluster, eventually
 from tools.lab.guest import Guest
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 HEAD, OTHER = "head2", "head1"
 DATA, COPY = "/dev/vastsky/data", "/dev/vastsky/copy"

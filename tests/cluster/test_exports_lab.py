@@ -8,7 +8,7 @@ import pytest
 from tools.cluster.cluster import Cluster
 from tools.lab.guest import Guest
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 HEAD = "head2"
 MIB = 48

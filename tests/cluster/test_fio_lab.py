@@ -6,7 +6,7 @@ from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.copies import compare_copies
 from vastskyd.model.records import Transport
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 HEAD = "head2"
 NAME = "checked"

@@ -8,7 +8,7 @@ from tests.cluster.apart.test_certificates_lab import has_other_ca, trusted
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.hosts import MANAGER
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 OTHER = "head2"
 THIRD = "store3"

@@ -13,7 +13,7 @@ from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
 from tools.lab.guest import Guest
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 HEAD, OTHER = "head2", "head1"
 NAME = "data"

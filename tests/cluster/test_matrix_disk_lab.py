@@ -42,7 +42,6 @@ def test_disk_pulled(cluster: Cluster) -> None:
         assert (node, disk) not in cluster.leg_disks("two")
 
 
-@pytest.mark.long
 def test_disk_of_a_detached_volume_pulled(cluster: Cluster) -> None:
     """A head rebuilds it, and nobody can use it there meanwhile."""
     with row(cluster, "disk-of-a-detached-volume-pulled", "two") as it:
@@ -70,7 +69,6 @@ def test_disk_of_a_detached_volume_pulled(cluster: Cluster) -> None:
         it.begin_again()
 
 
-@pytest.mark.long
 def test_disk_bad_sectors(cluster: Cluster) -> None:
     with row(cluster, "disk-bad-sectors", "two") as it:
         node, disk = cluster.leg_disks("two")[0]
@@ -99,7 +97,6 @@ def extent_start(cluster: Cluster, node: str, disk: str) -> int:
     return max(starts)[1]  # volume two is the larger
 
 
-@pytest.mark.long
 def test_disk_slow(cluster: Cluster) -> None:
     """Each block takes seconds: writes are as slow, nothing is lost, and it is named."""
     with row(cluster, "disk-slow", "two") as it:
@@ -115,7 +112,6 @@ def test_disk_slow(cluster: Cluster) -> None:
         cluster[node].slow_disk(disk, 0)
 
 
-@pytest.mark.long
 def test_disk_says_it_is_failing(cluster: Cluster) -> None:
     """Its legs are copied elsewhere while they are used: no copy is missing at any time."""
     with row(cluster, "disk-says-it-is-failing", "two") as it:
@@ -150,7 +146,6 @@ def test_disk_says_it_is_failing(cluster: Cluster) -> None:
         guest.run(f"rm {SMART_SETTINGS} && systemctl reload vastskyd", 60)
 
 
-@pytest.mark.long
 def test_disk_moved(cluster: Cluster) -> None:
     """To another storage host, which knows it by what is on it: no copy is made."""
     cluster.ctl("volume detach two")
@@ -177,7 +172,6 @@ def test_disk_moved(cluster: Cluster) -> None:
         )
 
 
-@pytest.mark.long
 def test_disk_foreign(cluster: Cluster) -> None:
     """In the place of one that was pulled: it is offered, and not touched."""
     with row(cluster, "disk-foreign", "two") as it:

@@ -24,7 +24,6 @@ WantedBy=dev-vastsky-two.device
 """
 
 
-@pytest.mark.long
 def test_head_power_cut(cluster: Cluster) -> None:
     with row(cluster, "head-power-cut", "two", "three") as it:
         it.strike(cluster[HEAD].kill)
@@ -41,7 +40,6 @@ def test_head_power_cut(cluster: Cluster) -> None:
         it.begin_again()
 
 
-@pytest.mark.long
 def test_head_hangs_while_its_volume_moves(cluster: Cluster) -> None:
     """It has a standby, which takes over; when it returns nothing that it still wrote counts."""
     with row(cluster, "head-hangs-while-its-volume-moves", "two") as it:
@@ -64,7 +62,6 @@ def test_head_hangs_while_its_volume_moves(cluster: Cluster) -> None:
         it.comes_home("two")
 
 
-@pytest.mark.long
 def test_head_cut_off_from_the_manager(cluster: Cluster) -> None:
     """It reaches its storage and writes: until the volume is moved, then not a block more."""
     with row(cluster, "head-cut-off-from-the-manager", "two") as it:
@@ -86,7 +83,6 @@ def test_head_cut_off_from_the_manager(cluster: Cluster) -> None:
         it.comes_home("two")
 
 
-@pytest.mark.long
 def test_head_daemon_killed(cluster: Cluster) -> None:
     with row(cluster, "head-daemon-killed", "two", "three") as it:
         it.strike(lambda: cluster.kill_daemon(HEAD))
@@ -126,7 +122,6 @@ def test_head_failover_with_a_mount(cluster: Cluster) -> None:
     cluster[HEAD].run("systemctl disable mnt-two.mount")
 
 
-@pytest.mark.long
 def test_head_reboot_with_a_mount(cluster: Cluster) -> None:
     """In good order: file systems are left clean, and the shutdown does not hang, even with a
     storage host away."""

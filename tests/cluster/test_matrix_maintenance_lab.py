@@ -5,7 +5,7 @@ import pytest
 from tests.cluster.matrix import row
 from tools.cluster.cluster import Cluster
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("rows")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 
 REBUILT_ELSEWHERE = {"leg-replaced", "leg-moving", "leg-moved"}
 

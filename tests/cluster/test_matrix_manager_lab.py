@@ -44,7 +44,6 @@ def test_manager_killed(cluster: Cluster) -> None:
         cluster.clean(besides=before)
 
 
-@pytest.mark.long
 def test_manager_away_while_a_leg_dies(cluster: Cluster) -> None:
     """With two copies the head may not go on with one by itself: writes wait, and it says so. Of
     three it does without one, but for layout mirror."""
@@ -79,7 +78,6 @@ def start_manager(cluster: Cluster) -> None:
     )
 
 
-@pytest.mark.long
 def test_manager_disk_full(cluster: Cluster) -> None:
     """What it cannot write down it does not do, and says so; what runs goes on."""
     with row(cluster, "manager-disk-full", "two") as it:
@@ -94,7 +92,6 @@ def test_manager_disk_full(cluster: Cluster) -> None:
         cluster.ctl("volume delete some --yes", 60)
 
 
-@pytest.mark.long
 def test_manager_clock_jumps(cluster: Cluster) -> None:
     with row(cluster, "manager-clock-jumps", "two") as it:
         for jump_s in (HOUR_S, -2 * HOUR_S, HOUR_S):

@@ -15,10 +15,7 @@ from vastskyd.model import views
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 
-LOUD_AND_SILENT = pytest.mark.parametrize(
-    "loud",
-    [pytest.param(True, id="loud", marks=pytest.mark.long), pytest.param(False, id="silent")],
-)
+LOUD_AND_SILENT = pytest.mark.parametrize("loud", [True, False], ids=["loud", "silent"])
 NOTICED_S = 8.0
 FLAPS = 8
 
@@ -84,7 +81,6 @@ def test_network_both_cut(cluster: Cluster, loud: bool) -> None:
             cluster[victim].restore(network)
 
 
-@pytest.mark.long
 def test_network_manager_does_not_see_storage(cluster: Cluster) -> None:
     """The head does: nothing is wrong with the volume, and nobody does anything."""
     with row(cluster, "network-manager-does-not-see-storage", "two") as it:
@@ -99,7 +95,6 @@ def test_network_manager_does_not_see_storage(cluster: Cluster) -> None:
         cluster.join_again(victim)
 
 
-@pytest.mark.long
 def test_network_head_does_not_see_storage(cluster: Cluster) -> None:
     """The manager does: the leg falls behind, and returns."""
     with row(cluster, "network-head-does-not-see-storage", "two") as it:
@@ -111,7 +106,6 @@ def test_network_head_does_not_see_storage(cluster: Cluster) -> None:
         cluster.join_again(victim)
 
 
-@pytest.mark.long
 def test_network_flaps(cluster: Cluster) -> None:
     with row(cluster, "network-flaps", "two") as it:
         victim = cluster[cluster.stores_of("two")[0]]

@@ -32,7 +32,6 @@ def test_storage_power_cut(cluster: Cluster) -> None:
         cluster.power_on(victim)
 
 
-@pytest.mark.long
 def test_storage_hang_5s(cluster: Cluster) -> None:
     with row(cluster, "storage-hang-5s", "two", "three") as it:
         victim = cluster.stores_of("two")[0]
@@ -41,7 +40,6 @@ def test_storage_hang_5s(cluster: Cluster) -> None:
         cluster[victim].resume()
 
 
-@pytest.mark.long
 def test_storage_hang_60s(cluster: Cluster) -> None:
     with row(cluster, "storage-hang-60s", "two", slots=FEW_SLOTS) as it:
         victim = cluster.stores_of("two")[0]
@@ -58,7 +56,6 @@ def test_storage_hang_60s(cluster: Cluster) -> None:
     assert LAYOUT == "mirror" or it.refilled_bytes("two") < RETURN_MOST_BYTES
 
 
-@pytest.mark.long
 def test_storage_hang_past_rebuild_delay(cluster: Cluster) -> None:
     free = cluster.hosts.free()
     with row(cluster, "storage-hang-past-rebuild-delay", "two", "three") as it:
@@ -84,7 +81,6 @@ def sum_of(free: dict[str, int]) -> int:
     return sum(free.values())
 
 
-@pytest.mark.long
 def test_storage_reboot(cluster: Cluster) -> None:
     with row(cluster, "storage-reboot", "two", "three", slots=FEW_SLOTS) as it:
         victim = cluster.stores_of("two")[0]
@@ -96,7 +92,6 @@ def test_storage_reboot(cluster: Cluster) -> None:
     assert LAYOUT == "mirror" or it.refilled_bytes("two") < RETURN_MOST_BYTES
 
 
-@pytest.mark.long
 def test_storage_daemon_killed(cluster: Cluster) -> None:
     with row(cluster, "storage-daemon-killed", "two", "three") as it:
         for victim in cluster.hosts.stores:
@@ -106,7 +101,6 @@ def test_storage_daemon_killed(cluster: Cluster) -> None:
         assert it.told("leg-lost") == []
 
 
-@pytest.mark.long
 def test_storage_export_killed(cluster: Cluster) -> None:
     """vastskyd starts the server again, and the head connects again."""
     with row(cluster, "storage-export-killed", "two", "three") as it:

@@ -10,7 +10,7 @@ from tools.cluster.hosts import MANAGER, MIB
 from tools.lab.disks import Disk
 from vastskyd.kernel.md.arrays import SAFE_MODE_DELAY_S
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("rows")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 
 NOTICED_S = 8.0
 AWAY_S = 20.0

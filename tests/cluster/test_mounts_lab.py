@@ -16,7 +16,7 @@ from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.hosts import MANAGER
 from tools.lab.guest import Guest
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 ROOT = Path(__file__).resolve().parents[2]
 
 # Each boot and shutdown of a guest takes a minute here: more of them are for once.

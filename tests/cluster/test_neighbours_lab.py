@@ -80,7 +80,6 @@ def refused_detach(cluster: Cluster, volume: str) -> str:
     return refused.stderr
 
 
-@pytest.mark.long
 def test_what_a_volume_carries_is_seen_on_it_alone(cluster: Cluster) -> None:
     """A PV: in nothing below the volume, and activated by itself. Then a partition table."""
     head = cluster[HEAD]
@@ -117,7 +116,6 @@ def test_what_a_volume_carries_is_seen_on_it_alone(cluster: Cluster) -> None:
         head.run(f"kpartx -s -d {device}", 60)
 
 
-@pytest.mark.long
 def test_udisks_knows_volumes_and_nothing_below(cluster: Cluster) -> None:
     with cluster.new_volume("desk", 64, HEAD) as device:
         head = cluster[HEAD]
@@ -199,7 +197,6 @@ def auto_enroll(guest: Guest, pattern: str) -> Iterator[None]:
         guest.run(f"rm {AUTO} && systemctl reload vastskyd", 60)
 
 
-@pytest.mark.long
 def test_only_an_empty_disk_is_taken_in_by_itself(cluster: Cluster) -> None:
     """None that is theirs, also not by command, and none with a byte on it. Noticed within a second
     of udev's word; slack for the emulation."""
@@ -247,7 +244,6 @@ def is_online(cluster: Cluster, guest: Guest, disk: str) -> bool:
     return any(d.serial == serial and d.state == "online" for d in cluster.hosts.disks())
 
 
-@pytest.mark.long
 def test_a_storm_of_uevents_hides_no_disk(cluster: Cluster) -> None:
     """vastskyd is stopped while more comes than its socket holds: what it lost it looks for."""
     guest = cluster[STORE]

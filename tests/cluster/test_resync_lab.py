@@ -6,7 +6,7 @@ from tests.cluster.matrix import row
 from tests.cluster.test_matrix_storage_lab import FEW_SLOTS, RETURN_MOST_BYTES
 from tools.cluster.cluster import Cluster
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("rows")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 
 
 def test_little_is_copied_after_a_power_cut(cluster: Cluster) -> None:

@@ -60,7 +60,6 @@ def problems(cluster: Cluster) -> str:
     return "\n".join(json.loads(cluster.ctl("status --json").stdout)["problems"])
 
 
-@pytest.mark.long
 def test_of_three_copies_the_majority_is_right(cluster: Cluster) -> None:
     with cluster.new_volume("three", 16, "head2", 3) as device:
         # The writer has the first block of each 64 KiB; what is flipped it does not write anew.
@@ -87,7 +86,6 @@ def test_of_three_copies_the_majority_is_right(cluster: Cluster) -> None:
         assert set(held) == {"0"}
 
 
-@pytest.mark.long
 def test_of_two_copies_nobody_knows_which_is_right(cluster: Cluster) -> None:
     with cluster.new_volume("two", 16, "head2") as device:
         cluster["head2"].run(f"dd if=/dev/urandom of={device} bs=1M count=16 oflag=direct")
@@ -101,7 +99,6 @@ def test_of_two_copies_nobody_knows_which_is_right(cluster: Cluster) -> None:
         eventually("status is content", lambda: not problems(cluster), 15)
 
 
-@pytest.mark.long
 def test_daemons_die_while_a_difference_is_looked_for(cluster: Cluster) -> None:
     with cluster.new_volume("killed", 16, "head2", 3) as device:
         writer = Writer(cluster["head2"], device, "killed").begin()

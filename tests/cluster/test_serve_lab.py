@@ -12,7 +12,7 @@ from tools.cluster.cluster import Cluster, eventually
 from tools.lab.download import download
 from tools.lab.guest import Guest
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 ADDRESS = "10.77.0.200"
 PORTAL = f"{ADDRESS}:3260"

@@ -46,7 +46,6 @@ def snapshot_mounted(
     head.run(f"umount {OLD} && vastskyctl volume detach {name}", 90)
 
 
-@pytest.mark.long
 def test_a_deleted_file_is_brought_back(cluster: Cluster) -> None:
     head = cluster[HEAD]
     with cluster.new_volume("data", 48, HEAD) as device:
@@ -68,7 +67,6 @@ def test_a_deleted_file_is_brought_back(cluster: Cluster) -> None:
         head.run("vastskyctl volume delete data@monday --yes; umount /mnt", 60)
 
 
-@pytest.mark.long
 def test_a_database_is_whole_in_each_snapshot_and_after_a_rollback(cluster: Cluster) -> None:
     head = cluster[HEAD]
     with cluster.new_volume("data", 64, HEAD) as device:
@@ -99,7 +97,6 @@ def _rows(head: Guest) -> int:
     return int(head.run("cat /run/rows", check=False).stdout or 0)
 
 
-@pytest.mark.long
 def test_snapshots_survive_a_power_cut_of_their_head(cluster: Cluster) -> None:
     with cluster.new_volume("data", 48, HEAD) as device:
         head, other = cluster[HEAD], cluster[OTHER]

@@ -9,7 +9,7 @@ from tools.cluster.copies import compare_copies
 from vastskyd.model import views
 from vastskyd.model.units import MIB
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 HEAD = "head2"
 NAME = "thin"

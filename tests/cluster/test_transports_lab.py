@@ -5,7 +5,7 @@ import pytest
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.usefixtures("empty")]
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 HEAD = "head2"
 # Each prints a line for a connection.

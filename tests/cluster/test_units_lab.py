@@ -54,7 +54,6 @@ def test_an_export_server_serves_from_its_sandbox(cluster: Cluster) -> None:
         cluster[HEAD].run("dd if=/dev/zero of=/dev/vastsky/boxed bs=1M count=4 oflag=direct", 60)
 
 
-@pytest.mark.long
 def test_who_uses_a_volume_is_seen_from_within_the_sandbox(cluster: Cluster) -> None:
     """Mounts below /home and /tmp, which it does not see itself, and other users' programs."""
     head = cluster[HEAD]
@@ -83,7 +82,6 @@ def _users(head: Guest) -> str:
 # --- reloads
 
 
-@pytest.mark.long
 def test_a_reload_rereads_certificates_and_nobody_notices(cluster: Cluster, tmp_path: Path) -> None:
     head = cluster[HEAD]
     ca_files = {}

@@ -2,14 +2,17 @@
 
 import io
 import os
+import shutil
 import tarfile
-from collections.abc import Mapping
+import tempfile
 from dataclasses import replace
+from functools import cache
 from importlib.metadata import distribution
 from pathlib import Path
 
 import pytest
 
+from tools.lab.bytecode import compile_tree
 from tools.lab.guest import Disk, Guest, Result
 from tools.lab.lab import Lab
 
@@ -30,38 +33,26 @@ SHIPPED = (
 )
 # All pure Python: this host's copies serve the guest's newer Python as well.
 RUNNER = ("pytest", "pytest-asyncio", "pluggy", "iniconfig", "packaging")
-# By guest: each has one core, and they are to end at about the same time.
+# By area, then by guest: each guest has one CPU, and they should finish at about the same time.
 SUITES = {
-    "store1": ("contract/test_md.py", "contract/test_flushes.py"),
-    "store2": (
-        "contract/test_dm.py",
-        "contract/test_disks.py",
-        "contract/test_udev.py",
-        "contract/test_nbd.py",
-        "transports/test_systemd_lab.py",
+    "md": (
+        "contract/test_md.py",
+        "contract/test_flushes.py contract/test_md_resize.py contract/test_md_bad_blocks.py",
     ),
-}
-# What few volumes use, what seldom happens to one, and exports, whose contract the quick tests hold
-# against the real server already.
-RARER_SUITES = {
-    "store1": (
-        "contract/test_mirror.py",
-        "contract/test_copying.py",
+    "dm": (
+        "contract/test_dm.py contract/test_dm_taken.py",
+        "contract/test_mirror.py contract/test_copying.py",
+    ),
+    "thin": (
         "contract/test_thin_pools.py",
-        "contract/test_frozen_volumes.py",
-        "contract/test_discards.py",
+        "contract/test_frozen_volumes.py contract/test_discards.py",
     ),
-    "store2": (
-        "contract/test_kernel_targets.py",
-        "contract/test_served_volumes.py",
-        "contract/test_exports.py",
-        "contract/test_md_resize.py",
-        "contract/test_md_bad_blocks.py",
-        "contract/test_dm_taken.py",
-        "contract/test_slow_disk.py",
-        "contract/test_late_writes.py",
-        "contract/test_smart.py",
+    "transports": (
+        "contract/test_nbd.py contract/test_exports.py transports/test_systemd_lab.py",
+        "contract/test_kernel_targets.py contract/test_served_volumes.py"
+        " contract/test_slow_disk.py contract/test_late_writes.py",
     ),
+    "disks": ("contract/test_disks.py contract/test_smart.py", "contract/test_udev.py"),
 }
 TIMEOUT_S = 900
 # A test takes seconds, and up to a minute where the machine is busy. One that hangs says where, and
@@ -72,35 +63,35 @@ HUNG = "\nThe run was ended: its time was up."
 ONLY = tuple(os.environ.get("VASTSKY_CONTRACT_ONLY", "").split())
 
 
+@cache
 def shipment() -> bytes:
-    def without_caches(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
-        return None if "__pycache__" in member.name else member
-
+    """Returns an archive of the sources and the test runner, with bytecode for the guests."""
     content = io.BytesIO()
-    with tarfile.open(fileobj=content, mode="w") as archive:
-        for name in SHIPPED:
-            archive.add(ROOT / name, name, filter=without_caches)
-        for name in RUNNER:
-            runner = distribution(name)
-            for file in runner.files or ():
-                if "__pycache__" not in file.parts and ".." not in file.parts:
-                    archive.add(str(runner.locate_file(file)), f"site/{file}")
+    with tempfile.TemporaryDirectory() as folder:
+        tree = Path(folder)
+        files = {
+            path.relative_to(ROOT): path
+            for name in SHIPPED
+            for path in (ROOT / name, *(ROOT / name).rglob("*"))
+        }
+        for runner in map(distribution, RUNNER):
+            files |= {Path("site", file): Path(file.locate()) for file in runner.files or ()}
+        for name, path in files.items():
+            if path.is_file() and not {"__pycache__", ".."} & set(name.parts):
+                (tree / name).parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy(path, tree / name)
+        compile_tree(tree, "/root/contract")
+        with tarfile.open(fileobj=content, mode="w:gz") as archive:
+            archive.add(tree, ".")
     return content.getvalue()
 
 
 @pytest.mark.lab
-def test_on_a_real_kernel() -> None:
-    check({"store1": ONLY} if ONLY else SUITES)
-
-
-@pytest.mark.lab
-@pytest.mark.long
-def test_rarer_layers_on_a_real_kernel() -> None:
-    check(RARER_SUITES)
-
-
-def check(suites: Mapping[str, tuple[str, ...]]) -> None:
-    """Runs the suites, each in its guest. None may fail or be skipped."""
+@pytest.mark.parametrize("area", ["only"] if ONLY else SUITES)
+def test_on_a_real_kernel(area: str) -> None:
+    """No test may fail or be skipped."""
+    groups = [ONLY] if ONLY else [tuple(words.split()) for words in SUITES[area]]
+    suites = {f"store{number}": group for number, group in enumerate(groups, 1)}
     with Lab() as lab:
         lab.up({name: [Disk("d1"), Disk("d2"), Disk("d3")] for name in suites})
         content = shipment()

@@ -214,7 +214,6 @@ def test_power_cut_and_return(lab: Lab) -> None:
     assert reaches(guest, "head1-b")
 
 
-@pytest.mark.long
 def test_a_host_whose_systemd_freezes_at_boot_is_booted_once_more(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -244,7 +243,6 @@ def test_a_host_whose_systemd_freezes_at_boot_is_booted_once_more(
     guest.power_on()
 
 
-@pytest.mark.long
 def test_reboot_in_good_order(lab: Lab) -> None:
     """A restored host reboots into a real boot, with its disks."""
     guest = lab["store1"]

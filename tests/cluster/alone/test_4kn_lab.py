@@ -12,7 +12,7 @@ from tools.cluster.hosts import Hosts
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 MIB = 1 << 20
 ONE, OTHERS = "head1", ("store1", "store2")

@@ -8,7 +8,6 @@ from tools.cluster.cluster import Writer, eventually, exposure
 pytestmark = pytest.mark.lab
 
 
-@pytest.mark.long
 def test_copies_are_on_different_disks_and_that_is_a_note(single: Single) -> None:
     with single.new_volume("three", 16, ONE, copies=3):
         for disks in single.disks_of("three"):
@@ -18,7 +17,6 @@ def test_copies_are_on_different_disks_and_that_is_a_note(single: Single) -> Non
         assert any(f"are on one host, {ONE}" in note for note in status.notes), status.notes
 
 
-@pytest.mark.long
 def test_a_disk_of_every_kind_holds_a_copy(single: Single) -> None:
     """Three disks, a partition and a file: five copies."""
     with single.new_volume("five", 8, ONE, copies=5) as device:
@@ -33,7 +31,6 @@ def test_a_disk_of_every_kind_holds_a_copy(single: Single) -> None:
         assert any("part1" in disk or disk.endswith("p1") for disk in disks), disks
 
 
-@pytest.mark.long
 def test_the_power_of_the_host_takes_all_copies_at_once(single: Single) -> None:
     """Also the file's disk is there again; what was acknowledged and flushed is on each copy."""
     single.ctl("volume create cut 16M --copies 5 --attach", 90)
@@ -51,7 +48,6 @@ def test_the_power_of_the_host_takes_all_copies_at_once(single: Single) -> None:
     single.clean()
 
 
-@pytest.mark.long
 def test_a_disk_that_is_pulled_is_rebuilt_on_another(single: Single) -> None:
     with single.new_volume("pulled", 16, ONE, copies=3) as device:
         writer = Writer(single[ONE], device, "pulled").begin()
@@ -71,7 +67,6 @@ def test_a_disk_that_is_pulled_is_rebuilt_on_another(single: Single) -> None:
         writer.verify()
 
 
-@pytest.mark.long
 def test_it_grows_to_three_hosts_and_one_may_go(single: Single) -> None:
     with single.new_volume("grows", 32, ONE, copies=2) as device:
         writer = Writer(single[ONE], device, "grows").begin()

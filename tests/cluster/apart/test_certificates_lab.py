@@ -4,7 +4,7 @@ import pytest
 
 from tools.cluster.cluster import Cluster, Writer, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 TLS = "/var/lib/vastsky/tls"
 SERVERS = "systemctl show -P MainPID 'vastsky-export@*'"

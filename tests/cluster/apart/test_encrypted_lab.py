@@ -19,7 +19,6 @@ LOSSES = {
 }
 
 
-@pytest.mark.long
 def test_a_storage_host_is_lost_under_an_encrypted_volume(cluster: Cluster) -> None:
     with cluster.new_volume("secret", 16, "head1") as device:
         head = cluster["head1"]
@@ -57,7 +56,6 @@ def is_as_before(cluster: Cluster, stood: list[str]) -> bool:
     return cluster.hosts.leftovers("head2") == stood
 
 
-@pytest.mark.long
 def test_the_database_is_lost_under_writes(cluster: Cluster) -> None:
     manager = cluster[MANAGER]
     with cluster.new_volume("kept", 48, "head2") as device:

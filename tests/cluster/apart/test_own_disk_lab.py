@@ -9,7 +9,7 @@ from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.lab.disks import Disk
 from tools.lab.lab import Lab
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 OTHERS = ("store1", "store2")
 DISK = "nvme0"

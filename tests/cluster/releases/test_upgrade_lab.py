@@ -30,7 +30,13 @@ def cluster(version: str, debs: tuple[Path, ...], lab_template: None) -> Iterato
     released = history.packages(version)
     with Lab() as lab:
         yield make_cluster(
-            lab, released, heads=(HEAD,), stores=STORES, encryption="tls", disk_mib=192
+            lab,
+            released,
+            heads=(HEAD,),
+            stores=STORES,
+            encryption="tls",
+            disk_mib=192,
+            generous_timeouts=True,
         )
 
 

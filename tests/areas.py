@@ -1,0 +1,103 @@
+"""A pytest plugin that selects guest tests by area: `--area md,nbd`, or `--changed REVISION` for
+the areas of the files that differ from that revision."""
+
+import subprocess
+from collections.abc import Iterable
+from typing import NamedTuple
+
+import pytest
+
+
+class Area(NamedTuple):
+    """Both fields are lists of words: parts of source paths, and parts of test ids."""
+
+    sources: str
+    tests: str
+
+    def has_source(self, path: str) -> bool:
+        return any(word in path for word in self.sources.split())
+
+    def has_test(self, test_id: str) -> bool:
+        return any(word in test_id for word in self.tests.split())
+
+
+AREAS = {
+    "md": Area(
+        "kernel/md/ ports/md.py raid1.py array_legs.py scrub resync redundancy.py",
+        "kernel[md] /test_scrub_ /test_resync_ /test_own_disk_ /test_matrix_storage_",
+    ),
+    "dm": Area(
+        "devicemapper dm_mirror.py layout_changes.py copy_changes.py grow",
+        "kernel[dm] /test_mirror_ /test_copies_ /test_growth_",
+    ),
+    "snapshots": Area(
+        "pool snapshot clone _copy.py volume_stream.py",
+        "kernel[thin] /test_snapshots_ /test_thin_ /test_clones_ /test_exports_ /test_database_"
+        " /test_matrix_change_",
+    ),
+    "transports": Area(
+        "vastskyd/transports/ connections.py vastsky-export@ volume_server.py serving.py",
+        "kernel[transports] /test_transports_ /test_serve_ /test_fio_ /test_matrix_network_",
+    ),
+    "disks": Area(
+        "vastskyd/storage/ vastskyd/udev/ rules.d/ /disk",
+        "kernel[disks] /test_matrix_disk_ /test_4kn_ /test_single_ /test_neighbours_",
+    ),
+    "failover": Area(
+        "vastskyd/head/ attachment quorum.py kill_writers.py maintenance.py",
+        "/test_matrix_head_ /test_matrix_two_ /test_matrix_maintenance_",
+    ),
+    "managers": Area(
+        "vastskyd/manager/ vastskyd/store/ vastsky-etcd", "/test_managers_ /test_matrix_manager_"
+    ),
+    "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),
+    "systemd": Area(
+        "units/ vastskyd/node/ vastskyd/program.py kernel/call_ shutdown.py local_attach.py",
+        "/test_units_ /test_mounts_ /test_cluster_",
+    ),
+    "packages": Area("packaging/ pyproject.toml vastskyd/install/", "tests/packages/"),
+    "upgrade": Area("vastskyd/model/ vastskyd/peers/ tools/releases/", "/test_upgrade_"),
+    "cockpit": Area("cockpit/ vastskyd/dbus/", "/test_cockpit_"),
+    "lab": Area("tools/lab/", "tests/lab/"),
+    "smoke": Area("vastskyd/ tools/demo/ tools/cluster/", "tests/smoke/"),
+}
+
+
+def areas_of(paths: Iterable[str]) -> set[str]:
+    sources = [path for path in paths if not path.startswith(("tests/", "docs/"))]
+    return {name for name, area in AREAS.items() if any(map(area.has_source, sources))}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--area", help=f"comma-separated: {', '.join(AREAS)}")
+    parser.addoption("--changed", metavar="REVISION", help="the areas changed since then")
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    named, revision = config.getoption("area"), config.getoption("changed")
+    if named is None and revision is None:
+        return
+    changed = _changed_files(revision) if revision else []
+    names = areas_of(changed) | set(named.split(",") if named else ())
+    if unknown := names - AREAS.keys():
+        raise pytest.UsageError(f"no area {min(unknown)}; choose from: {', '.join(AREAS)}")
+    others = {item for item in items if not (_in_areas(item, names) or item.location[0] in changed)}
+    config.hook.pytest_deselected(items=list(others))
+    items[:] = [item for item in items if item not in others]
+
+
+def _in_areas(item: pytest.Item, names: Iterable[str]) -> bool:
+    return any(AREAS[name].has_test(item.nodeid) for name in names)
+
+
+def _changed_files(revision: str) -> list[str]:
+    found = []
+    for words in (
+        ["diff", "--name-only", revision, "--"],
+        ["ls-files", "-o", "--exclude-standard"],
+    ):
+        done = subprocess.run(["git", *words], capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise pytest.UsageError(f"--changed {revision}: {done.stderr.strip()}")
+        found += done.stdout.splitlines()
+    return found
