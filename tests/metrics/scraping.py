@@ -5,7 +5,6 @@ own, in another thread.
 """
 
 import asyncio
-import socket
 import threading
 from collections.abc import AsyncGenerator, Coroutine, Mapping, Sequence
 from http.client import HTTPConnection
@@ -13,6 +12,7 @@ from typing import Any, Self
 
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
+from tests.free_port import free_port
 from tests.sim.cluster import SimCluster
 from vastskyd.config.settings import Metrics
 from vastskyd.metrics.service import Families, metrics_listener
@@ -112,11 +112,6 @@ class Scraper:
 
     def scrape(self, host: str) -> Scrape:
         return parsed(self.text(host))
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as found:
-        return int(found.getsockname()[1])
 
 
 async def until_served(port: int, *, served: bool = True) -> None:

@@ -1,9 +1,9 @@
 """The server follows the configuration."""
 
 import asyncio
-import socket
 from xmlrpc.client import ServerProxy
 
+from tests.free_port import free_port
 from vastskyd.config.settings import XmlRpc
 from vastskyd.model.errors import FailedError
 from vastskyd.model.record import Record
@@ -12,11 +12,6 @@ from vastskyd.xmlrpc.service import xmlrpc_listener
 
 async def nobody(_: Record) -> Record:
     raise FailedError("nobody is asked")
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as found:
-        return int(found.getsockname()[1])
 
 
 def events(port: int) -> object:
