@@ -1,7 +1,7 @@
 // What is known of the cluster, and looking again: at what the open page shows, and nothing else.
 
 import * as cluster from "./cluster.js";
-import { listen, reconnect } from "./vastskyd.js";
+import { listen } from "./vastskyd.js";
 
 const SEEN_MS = 2000;
 const HIDDEN_MS = 30000;
@@ -49,7 +49,10 @@ export async function follow(changed) {
             soon();
     });
     cockpit.addEventListener("visibilitychange", () => cockpit.hidden || lookAgain());
-    cockpit.permission({ admin: true }).addEventListener("changed", reconnect);
+    // Makes Cockpit reload the page when administrative access is turned on or off. Its "changed" event
+    // fires at every load. Do not reconnect then: closing a D-Bus channel with a call in flight can crash
+    // cockpit-bridge 287, which ends the session.
+    cockpit.permission({ admin: true });
     for (;;) {
         wanted = false;
         const began_ms = performance.now();

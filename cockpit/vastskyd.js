@@ -41,11 +41,6 @@ function connection() {
     return made;
 }
 
-/** Begins a new connection, for example with other rights. */
-export function reconnect() {
-    client?.close();
-}
-
 /** `types` are those of `values`, the arguments before the options. */
 export async function call(object, member, types = "", values = [], options = {}) {
     const kind = object.slice(ROOT.length + 1).split("/")[0];
