@@ -6,7 +6,6 @@ import http.client
 import json
 import os
 import re
-import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -14,6 +13,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
+
+from tests.requirements import require_program
 
 T = TypeVar("T")
 
@@ -28,6 +29,9 @@ _OPTIONS = (
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run",
     "--disable-background-networking", "--disable-component-update", "--disable-sync",
     "--disable-extensions", "--disable-dev-shm-usage", "--hide-scrollbars",
+    "--no-sandbox",  # unavailable to root and in containers; only our own pages are loaded
+    # One renderer process serves all tests.
+    "--disable-features=BackForwardCache,RenderDocument,SpareRendererForSitePerProcess",
 )  # fmt: skip
 
 
@@ -63,6 +67,18 @@ class Browser:
     def __init__(self, port: int, session: str) -> None:
         self._port = port
         self._session = session
+
+    def fail_on_disconnect(self) -> None:
+        """Makes waiting fail once the page's WebSocket has closed: Cockpit never reopens it."""
+        self.devtools("Page.addScriptToEvaluateOnNewDocument", source=_WATCH_SOCKET)
+
+    def reset(self, language: str = "en") -> None:
+        """Restores the settings that tests change, and discards the log."""
+        agent = self.run("return navigator.userAgent")
+        self.devtools("Emulation.setUserAgentOverride", userAgent=agent, acceptLanguage=language)
+        self.prefer("light")
+        self.resize(1280)
+        self.errors()
 
     def command(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
         return _request(self._port, method, f"/session/{self._session}{path}", body)
@@ -129,16 +145,20 @@ class Browser:
 
     def wait(self, what: str, script: str, *arguments: object) -> Any:
         """Returns the first value of the script that is true. It runs whenever the page changes."""
+        body = {"script": _WAIT.replace("SCRIPT", script), "args": arguments}
         ends_s = time.monotonic() + LIMIT_S
         while time.monotonic() < ends_s:
             try:
-                body = {"script": _WAIT.replace("SCRIPT", script), "args": arguments}
-                return self.command("POST", "/execute/async", body)
+                found = self.command("POST", "/execute/async", body)
             except PageError as error:
                 if error.kind == "script timeout":
                     break
                 if error.kind not in _PASSING:  # another page was opened meanwhile
                     raise
+            else:
+                if found is None:
+                    pytest.fail(f"Cockpit disconnected before: {what}\nthe page:\n{self.text()}")
+                return found
         pytest.fail(f"not within {LIMIT_S:g} s: {what}\nthe page:\n{self.text()}")
 
     def until(self, what: str, so: Callable[[], T]) -> T:
@@ -174,20 +194,7 @@ class Browser:
 
     def click(self, text: str, css: str = "button, a") -> None:
         """Clicks the button or link that is called so: its name, and if none is, a part of it."""
-        script = f"""{_MODAL}
-            const all = [...modal.querySelectorAll(args[1])].filter(each =>
-                each.checkVisibility() && !each.disabled);
-            const name = each => (each.getAttribute("aria-label") ?? each.textContent).trim();
-            return all.find(each => name(each) === args[0]) ??
-                all.find(each => name(each).includes(args[0]));
-        """
-        while True:
-            try:
-                self._element(f"{text!r} can be clicked", script, text, css).click()
-                return
-            except PageError as error:
-                if error.kind != "stale element reference":
-                    raise
+        self.wait(f"{text!r} can be clicked", _MODAL + _CLICK, text, css)
 
     def field(self, label: str) -> Element:
         """Returns the input that has this label."""
@@ -201,21 +208,51 @@ class Browser:
 
 
 _MODAL = 'const modal = document.querySelector("dialog[open]") ?? document;'
+# Finds, hit-tests and clicks in one step. WebDriver's click takes several, and misses silently if
+# the page is redrawn between them.
+_CLICK = """
+    const all = [...modal.querySelectorAll(args[1])].filter(each =>
+        each.checkVisibility() && !each.disabled);
+    const name = each => (each.getAttribute("aria-label") ?? each.textContent).trim();
+    const target = all.find(each => name(each) === args[0]) ??
+        all.find(each => name(each).includes(args[0]));
+    if (!target || document.querySelector("dialog:not([open])"))
+        return false;
+    target.scrollIntoView({ block: "nearest" });
+    const isExposed = [...target.getClientRects()].some(box => target.contains(
+        document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2)));
+    if (!isExposed)
+        return false;
+    const before = location.hash;
+    target.focus();
+    target.click();
+    return location.hash === before || new Promise(resolve =>
+        addEventListener("hashchange", () => resolve(true), { once: true }));
+"""
 _RELEASED = "\ue000"
 _PASSING = ("javascript error", "stale element reference", "unknown error")
+_WATCH_SOCKET = """
+    window.WebSocket = class extends WebSocket {
+        constructor(...args) {
+            super(...args);
+            this.addEventListener("close", () => { window.isDisconnected = true; });
+        }
+    };
+"""
 _WAIT = """
     const args = [...arguments];
     const done = args.pop();
     const look = () => {
-        const found = (() => { SCRIPT })();
-        if (found) {
+        const isLost = window.isDisconnected;
+        const found = isLost ? null : (() => { SCRIPT })();
+        if (found || isLost) {
             observer.disconnect();
             clearInterval(timer);
             done(found);
         }
     };
     const observer = new MutationObserver(look);
-    const timer = setInterval(look, 500);
+    const timer = setInterval(look, 100);
     observer.observe(document, {
         subtree: true, childList: true, characterData: true, attributes: true,
     });
@@ -241,15 +278,15 @@ def _request(port: int, method: str, path: str, body: dict[str, Any] | None = No
 
 
 @contextlib.contextmanager
-def browser(folder: Path, *, language: str = "en") -> Iterator[Browser]:
+def browser(folder: Path) -> Iterator[Browser]:
     """Runs a new browser during the context. `folder` is for what it writes."""
-    driver = shutil.which("chromedriver")
-    if driver is None:
-        pytest.fail("chromedriver is missing: install chromium and chromium-driver")
-    options = [*_OPTIONS, f"--user-data-dir={folder / 'browser'}", f"--accept-lang={language}"]
-    if os.geteuid() == 0:
-        options.append("--no-sandbox")
-    with subprocess.Popen([driver, "--port=0"], stdout=subprocess.PIPE, text=True) as process:
+    driver = require_program("chromedriver", "chromium-driver")
+    require_program("chromium", "chromium")
+    options = [*_OPTIONS, f"--user-data-dir={folder / 'browser'}"]
+    environment = os.environ | {"HOME": str(folder)}
+    with subprocess.Popen(
+        [driver, "--port=0"], env=environment, stdout=subprocess.PIPE, text=True
+    ) as process:
         assert process.stdout is not None
         try:
             started = next((line for line in process.stdout if "successfully" in line), "")
@@ -258,17 +295,14 @@ def browser(folder: Path, *, language: str = "en") -> Iterator[Browser]:
             port = int(found[1])
             wanted = {
                 "acceptInsecureCerts": True,  # Cockpit makes its own at its first start
-                "goog:chromeOptions": {
-                    "args": options, "prefs": {"intl.accept_languages": language},
-                },
+                "goog:chromeOptions": {"args": options},
                 "goog:loggingPrefs": {"browser": "ALL"},
             }  # fmt: skip
             made = _request(port, "POST", "/session", {"capabilities": {"alwaysMatch": wanted}})
             window = Browser(port, made["sessionId"])
             try:
                 window.command("POST", "/timeouts", {"script": int(LIMIT_S * 1000)})
-                window.prefer("light")
-                window.resize(1280)
+                window.reset()
                 yield window
             finally:  # otherwise the browser outlives its driver
                 _request(port, "DELETE", f"/session/{made['sessionId']}")

@@ -1,63 +1,93 @@
-"""Provides a simulated cluster, and the page over it in a browser."""
+"""Provides a simulated cluster, and its page in a browser that all tests share."""
 
 import contextlib
+import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.cockpit.browser import Browser, browser
-from tests.cockpit.simulated import ONE_HOST, SimulatedHost
-from tests.cockpit.stage import PAGE, Stage, stage
+from tests.requirements import require_program
+from tools.ui.stage import PAGE, Stage, find_cockpit, stage
 from vastskyd.dbus.backend import Cluster
+from vastskyd.model.errors import NotFoundError
+from vastskyd.simulator.live.cluster import ALL_ROLES, THREE_HOSTS
+from vastskyd.simulator.live.host import SimulatedHost
 
 SPEED = 20.0
+# host3 has the least space, so the first volume has no replica there.
+SHAPE = THREE_HOSTS | {"host3": (THREE_HOSTS["host3"][0], 1)}
 
 Show = Callable[..., "Shown"]
 
 
 class Shown:
-    """The page, and what it stands on."""
+    """The browser, and the servers behind its page."""
 
     def __init__(self, there: Stage, window: Browser) -> None:
         self.stage = there
         self.browser = window
 
     def go(self, place: str = "") -> Browser:
-        """Opens a page by its address, as in `go("volumes/data")`."""
-        self.browser.open("about:blank")  # else a new address is no new page
+        """Loads a page, as in `go("volumes/data")`."""
+        if self.browser.run("return location.origin") == self.stage.url:
+            self.browser.open("about:blank")  # a new fragment alone would not reload it
         self.browser.open(f"{self.stage.url}{PAGE}#/{place}")
         return self.browser
 
 
+@pytest.fixture(scope="package")
+def cockpit_installed() -> None:
+    require_program("dbus-daemon", "dbus-daemon")
+    require_program("msgfmt", "gettext")
+    try:
+        find_cockpit()
+    except NotFoundError as error:
+        pytest.skip(f"{error.message}: {error.hint}")
+
+
+@pytest.fixture(scope="package")
+def window(cockpit_installed: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    with browser(tmp_path_factory.mktemp("browser")) as shared:
+        shared.fail_on_disconnect()
+        yield shared
+
+
 @pytest.fixture
-def show(tmp_path: Path) -> Iterator[Show]:
-    """Returns a function that shows the page of a cluster. Our own files must not complain."""
+def no_child_left(request: pytest.FixtureRequest) -> None:
+    """Starts the shared browser before the check that this overrides, as it outlives the test."""
+    if "window" in request.fixturenames:
+        request.getfixturevalue("window")
+    request.getfixturevalue("no_child_left")
+
+
+@pytest.fixture
+def show(window: Browser) -> Iterator[Show]:
+    """Returns a function that serves the page of a cluster. The page must log no errors."""
     with contextlib.ExitStack() as stack:
+        # tmp_path can be too long for the name of a socket.
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
 
         def begin(
             cluster: Cluster, *, language: str = "en",
             installed: Path | None = None, trusted: frozenset[int] | None = None,
         ) -> Shown:  # fmt: skip
             there = stack.enter_context(
-                stage(cluster, tmp_path, installed=installed, trusted=trusted)
+                stage(cluster, folder, installed=installed, trusted=trusted)
             )
-            window = stack.enter_context(browser(tmp_path, language=language))
-            stack.callback(lambda: _check(window))
+            window.reset(language)
+            stack.callback(lambda: print((folder / "cockpit.log").read_text()))
             return Shown(there, window)
 
         yield begin
-
-
-def _check(window: Browser) -> None:
-    assert window.errors() == []
+        assert window.errors() == []
 
 
 @pytest.fixture
 def host() -> Iterator[SimulatedHost]:
     """The first host of a cluster of three, whose disks are enrolled."""
-    with SimulatedHost(speed=SPEED).running() as there:
-        there.do(lambda cluster: cluster.enrol_all())
+    with SimulatedHost(SHAPE, speed=SPEED).running() as there:
         yield there
         there.do(lambda cluster: cluster.world.check())
 
@@ -65,5 +95,5 @@ def host() -> Iterator[SimulatedHost]:
 @pytest.fixture
 def single() -> Iterator[SimulatedHost]:
     """A host with three disks, which belongs to no cluster yet."""
-    with SimulatedHost(ONE_HOST, founded=False, speed=SPEED).running() as there:
+    with SimulatedHost({"host1": (ALL_ROLES, 3)}, founded=False, speed=SPEED).running() as there:
         yield there

@@ -1,30 +1,34 @@
 """What people do on the page, from the first sign of something to its end."""
 
-import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
 
 from tests.cockpit.conftest import Show
-from tests.cockpit.simulated import SimulatedHost, add_disk
-from tests.sim.cluster import SimCluster
 from vastskyd.manager.state.context import DEAD_S
+from vastskyd.model import requests, views
+from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
+from vastskyd.simulator.live.cluster import LiveCluster
+from vastskyd.simulator.live.hardware import add_disk
+from vastskyd.simulator.live.host import SimulatedHost
+from vastskyd.simulator.live.loop import fast_forward
 
 
-def create(name: str, attached: str = "") -> Callable[[SimCluster], Coroutine[Any, Any, None]]:
+def create(name: str, attached: str = "") -> Callable[[LiveCluster], Coroutine[Any, Any, None]]:
     """Returns what creates a volume with two copies, and attaches it."""
 
-    async def act(cluster: SimCluster) -> None:
-        await cluster.create(name, 40 * MIB)
+    async def act(cluster: LiveCluster) -> None:
+        await cluster.run_job(requests.CreateVolume(name=name, size_bytes=40 * MIB, copies=2))
         if attached:
-            await cluster.attach(name, attached)
+            await cluster.run_job(requests.AttachVolume(volume=name, head=NodeId(attached)))
 
     return act
 
 
-async def places_of(cluster: SimCluster, volume: str) -> list[str]:
+async def places_of(cluster: LiveCluster, volume: str) -> list[str]:
     """Returns the disks that its copies are on."""
-    (segment, *_) = (await cluster.volume(volume)).segments
+    (view,) = (await cluster.ask(requests.ListVolumes(volume=volume), views.VolumeList)).volumes
+    (segment, *_) = view.segments
     return [f"{leg.node}:{leg.disk_path}" for leg in segment.legs if leg.state == "in-sync"]
 
 
@@ -41,6 +45,7 @@ def test_one_host_becomes_a_cluster_with_a_volume(single: SimulatedHost, show: S
     page.shows(f"vastskyctl disk enrol {disk}0")
     page.click("Enrol")
     page.shows(f"Disk {disk}0 is enrolled")
+    page.find("tr", "in use")  # the list is refreshed after the notice
     page.click("Enrol several")
     page.shows(f"vastskyctl disk enrol {disk}1 {disk}2")
     page.click("Enrol")
@@ -190,7 +195,7 @@ def test_hosts_come_and_go(host: SimulatedHost, show: Show) -> None:
     page.press("Escape")
     host.do(lambda cluster: cluster.world.power_cut("host3"))
     page.shows("unreachable")
-    host.do(lambda _: asyncio.sleep(DEAD_S + 5))  # in simulated time
+    host.do(lambda _: fast_forward(DEAD_S + 5))
     page.click("Remove host3")
     page.fill("type its name", "host3")
     page.click("Remove")
@@ -210,8 +215,8 @@ def test_three_hosts_become_managers(host: SimulatedHost, show: Show) -> None:
     assert len(host.do(managers)) == 3
 
 
-async def managers(cluster: SimCluster) -> tuple[str, ...]:
-    return (await cluster.status()).managers
+async def managers(cluster: LiveCluster) -> tuple[str, ...]:
+    return (await cluster.ask(requests.ShowStatus(), views.ClusterStatus)).managers
 
 
 def test_a_host_is_switched_off_for_a_while(host: SimulatedHost, show: Show) -> None:
@@ -249,7 +254,7 @@ def test_what_is_refused_is_said_with_what_was_typed(host: SimulatedHost, show: 
     page = show(host).go("volumes")
     page.click("Create volume")
     page.fill("Name", "web")
-    page.fill("Size", "50G")
+    page.fill("Size", "5T")
     page.shows("the largest that fits now")
     page.fill("Size", "20M")
     page.shows("There is room for it.")

@@ -9,7 +9,8 @@ import pytest
 
 from tests.cockpit.conftest import Show
 from tests.cockpit.played import PlayedCluster
-from tests.cockpit.stage import TOP
+from tests.requirements import require_program
+from tools.ui.stage import TOP
 
 CATALOGUES = sorted((TOP / "po/cockpit").glob("*.po"))
 PLACES = re.compile(r"\$\d")
@@ -31,6 +32,7 @@ def test_there_is_german() -> None:
 
 @pytest.mark.parametrize("catalogue", CATALOGUES, ids=lambda each: each.stem)
 def test_each_text_is_translated(catalogue: Path) -> None:
+    require_program("xgettext", "gettext")
     command = (
         "xgettext", "--language=JavaScript", "--from-code=UTF-8", "--keyword=_",
         "--keyword=ngettext:1,2", "--no-wrap", "--output=-", *(TOP / "cockpit").glob("*.js"),
@@ -46,6 +48,7 @@ def test_each_text_is_translated(catalogue: Path) -> None:
 
 
 def test_german_as_it_is_installed(show: Show, tmp_path_factory: pytest.TempPathFactory) -> None:
+    require_program("go-md2man", "go-md2man")
     top = tmp_path_factory.mktemp("installed")
     subprocess.run(["sh", "packaging/install-system-files", top], cwd=TOP, check=True)
     shown = show(PlayedCluster(), language="de", installed=top / "usr/share/cockpit/vastsky")
@@ -55,6 +58,7 @@ def test_german_as_it_is_installed(show: Show, tmp_path_factory: pytest.TempPath
 
 
 def test_a_catalogue_without_a_rule_for_plurals_is_refused(tmp_path: Path) -> None:
+    require_program("msgfmt", "gettext")
     broken = tmp_path / "xx.po"
     text = CATALOGUES[0].read_text()
     broken.write_text(re.sub(r'^"Plural-Forms.*\n', "", text, flags=re.M))

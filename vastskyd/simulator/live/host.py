@@ -19,6 +19,7 @@ from vastskyd.simulator.live.loop import PacedLoop, in_thread
 T = TypeVar("T")
 
 _ADDRESSES = ("10.0.0.1", "10.0.1.1")  # of a world's first host
+_REAL_CLUSTER = "this needs a real cluster"
 _CALL_TIMEOUT_S = 120.0
 
 
@@ -109,6 +110,8 @@ class SimulatedHost:
         return await self._forward(self._apply(action))
 
     async def ask(self, request: Record) -> Record:
+        if isinstance(request, requests.RenewCa):
+            raise ConflictError("the simulated cluster has no certificates", hint=_REAL_CLUSTER)
         answer: Record = await self.apply(lambda cluster: cluster.ask(request, Record))
         return answer
 
@@ -116,10 +119,10 @@ class SimulatedHost:
         return await self._forward(self._init(request))
 
     async def join(self, request: requests.JoinCluster) -> views.Initialised:
-        raise ConflictError("a simulated host cannot join another cluster")
+        raise ConflictError("a simulated host cannot join another cluster", hint=_REAL_CLUSTER)
 
     async def list_changes(self, request: requests.ListChanges) -> views.ChangeList:
-        raise ConflictError("simulated volumes hold no data, so there are no changes to list")
+        raise ConflictError("simulated volumes have no changes to list", hint=_REAL_CLUSTER)
 
     def local(self) -> views.LocalView:
         return self._view

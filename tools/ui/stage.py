@@ -1,9 +1,9 @@
 """Shows the page in a real Cockpit: a private bus with vastskyd's D-Bus service on it, and a web
 server on 127.0.0.1 whose session needs no login. Nothing of the host is used or changed."""
 
-import asyncio
 import base64
 import contextlib
+import http.client
 import os
 import shutil
 import socket
@@ -11,66 +11,38 @@ import subprocess
 import sys
 import threading
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
-import pytest
-
-from tests.dbus.private_bus import private_bus
 from vastskyd.dbus.backend import Cluster
-from vastskyd.dbus.server import DbusServer, serve
+from vastskyd.model.errors import FailedError, NotFoundError
+from vastskyd.simulator.live.bus import private_bus
+from vastskyd.simulator.live.service import Service
 
 TOP = Path(__file__).resolve().parents[2]
 PAGE = "/cockpit/@localhost/vastsky/index.html"
-START_S = 30
-_WEB_SERVERS = ("/usr/lib/cockpit/cockpit-ws", "/usr/libexec/cockpit-ws")
+START_S = 60
 
 
-class Service:
-    """vastskyd's D-Bus service in a thread of its own. It can be stopped and started again."""
-
-    def __init__(self, cluster: Cluster, address: str, trusted: frozenset[int] | None) -> None:
-        self._cluster = cluster
-        self._address = address
-        self._trusted = trusted
-        self._loop = asyncio.new_event_loop()
-        self._server: DbusServer | None = None
-        self._thread = threading.Thread(target=self._loop.run_forever, name="D-Bus service")
-
-    def _call(self, coro: object) -> object:
-        return asyncio.run_coroutine_threadsafe(coro, self._loop).result(START_S)  # type: ignore[arg-type]
-
-    def start(self) -> None:
-        self._server = self._call(serve(self._cluster, self._address, self._trusted))  # type: ignore[assignment]
-
-    def stop(self) -> None:
-        if self._server is not None:
-            self._call(self._server.close())
-            self._server = None
-
-    @contextlib.contextmanager
-    def running(self) -> Iterator["Service"]:
-        self._thread.start()
-        try:
-            self.start()
-            yield self
-        finally:
-            try:
-                self.stop()
-            finally:
-                self._loop.call_soon_threadsafe(self._loop.stop)
-                self._thread.join(START_S)
-                self._loop.close()
-
-
-class Stage:
+class Stage(NamedTuple):
     """`url` is Cockpit's address, `service` what answers on the bus."""
 
-    def __init__(self, url: str, service: Service) -> None:
-        self.url = url
-        self.service = service
+    url: str
+    service: Service
+    web_server: subprocess.Popen[bytes]
+
+
+def find_cockpit() -> tuple[str, str]:
+    """Returns the paths of cockpit-ws and cockpit-bridge, or raises NotFoundError."""
+    server = shutil.which("cockpit-ws", path="/usr/lib/cockpit:/usr/libexec")
+    bridge = shutil.which("cockpit-bridge")
+    if server is None or bridge is None:
+        raise NotFoundError(
+            f"{'cockpit-ws' if server is None else 'cockpit-bridge'} is missing",
+            hint="apt install cockpit-ws cockpit-bridge cockpit-system",
+        )
+    return server, bridge
 
 
 @contextlib.contextmanager
@@ -89,20 +61,18 @@ def stage(
         _link_pages(pages)
     else:
         pages.symlink_to(installed)
+    port = port or _free_port()
     with (
         private_bus(folder) as address,
         Service(cluster, address, trusted).running() as service,
-        _web_server(folder, address, port or _free_port()) as url,
+        _web_server(folder, address, port) as web_server,
     ):
-        yield Stage(url, service)
+        yield Stage(f"http://127.0.0.1:{port}", service, web_server)
 
 
 @contextlib.contextmanager
-def _web_server(folder: Path, bus: str, port: int) -> Iterator[str]:
-    program = next((name for name in _WEB_SERVERS if Path(name).exists()), None)
-    bridge = shutil.which("cockpit-bridge")
-    if program is None or bridge is None:
-        pytest.fail("Cockpit is missing: install cockpit-ws, cockpit-bridge and cockpit-system")
+def _web_server(folder: Path, bus: str, port: int) -> Iterator[subprocess.Popen[bytes]]:
+    program, bridge = find_cockpit()
     for name in ("home", "run", "config"):
         (folder / name).mkdir()
     environment = {
@@ -113,7 +83,8 @@ def _web_server(folder: Path, bus: str, port: int) -> Iterator[str]:
         "XDG_RUNTIME_DIR": str(folder / "run"),
         "XDG_CONFIG_HOME": str(folder / "config"),
         "XDG_CONFIG_DIRS": str(folder / "config"),
-        # The bridge would start a session bus that outlives it.
+        # The bridge would start an ssh-agent and a session bus that outlive it.
+        "SSH_AUTH_SOCK": str(folder / "no-agent"),
         "DBUS_SESSION_BUS_ADDRESS": bus,
         "DBUS_SYSTEM_BUS_ADDRESS": bus,
     }
@@ -123,9 +94,8 @@ def _web_server(folder: Path, bus: str, port: int) -> Iterator[str]:
     with (folder / "cockpit.log").open("w") as log:
         process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
         try:
-            url = f"http://127.0.0.1:{port}"
-            _wait_for(url, process, folder / "cockpit.log")
-            yield url
+            _wait_for(port, process, folder / "cockpit.log")
+            yield process
         finally:
             process.terminate()
             process.wait(START_S)
@@ -147,19 +117,21 @@ def _free_port() -> int:
         return int(probe.getsockname()[1])
 
 
-def _wait_for(url: str, process: "subprocess.Popen[bytes]", log: Path) -> None:
+def _wait_for(port: int, process: "subprocess.Popen[bytes]", log: Path) -> None:
     ends_s = time.monotonic() + START_S
     while time.monotonic() < ends_s and process.poll() is None:
-        with contextlib.suppress(urllib.error.URLError, ConnectionError):
-            urllib.request.urlopen(f"{url}/ping", timeout=START_S).close()
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=START_S)
+        with contextlib.suppress(ConnectionError), contextlib.closing(connection):
+            connection.request("GET", "/ping")
+            connection.getresponse().read()
             return
         time.sleep(0.02)
-    pytest.fail(f"Cockpit does not answer:\n{log.read_text()}")
+    raise FailedError(f"Cockpit does not answer:\n{log.read_text()}")
 
 
 @contextlib.contextmanager
 def session_kept(url: str) -> Iterator[None]:
-    """Keeps the session open during the context: it would end with the last page."""
+    """Keeps the session open during the context: cockpit-ws ends it 15 s after its last page."""
     host, port = url.removeprefix("http://").split(":")
     with socket.create_connection((host, int(port))) as line:
         key = base64.b64encode(os.urandom(16)).decode()
@@ -173,7 +145,8 @@ def session_kept(url: str) -> Iterator[None]:
         try:
             yield
         finally:
-            line.shutdown(socket.SHUT_RDWR)
+            with contextlib.suppress(OSError):  # Ctrl-C stops cockpit-ws too
+                line.shutdown(socket.SHUT_RDWR)
             reader.join(START_S)
 
 
