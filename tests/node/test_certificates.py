@@ -315,10 +315,9 @@ async def test_who_joins_under_a_name_ends_the_certificates_made_for_it(hosts: H
     issued = parse_certificate((new / "server-cert.pem").read_text())
     joined = msgspec.structs.replace(shown_by(issued, S1), joined=True)
     await manager.certificates.joined(joined)
-    said = str(joined.life.begins_s)
-    kept = [host.tls / MEMBERS for host in (other, manager)]
-    await until(lambda: all(file.exists() and said in file.read_text() for file in kept))
     for host, name in ((other, S2), (manager, M1)):
+        await until(lambda host=host: host.certificates._members.get(S1) == joined.life.begins_s)
+        assert str(joined.life.begins_s) in (host.tls / MEMBERS).read_text()
         raw = await hosts.lab.raw(host.node, directory=old.tls, server=name)
         refused = await raw.ask("hello", hello(S1, purpose="probe"))
         assert "was replaced by a newer one" in refused[2][1]
@@ -377,6 +376,7 @@ async def test_the_ca_is_replaced_and_no_session_is_cut(hosts: Hosts, quickly: N
         await asked(manager, requests.RenewCa())
     await until(lambda: all(authorities(host)[0] != old for host in all_hosts))
     await until(lambda: all(len(authorities(host)) == 1 for host in all_hosts))
+    await until(lambda: ca_change(manager).step is CaStep.NONE)
     ca = Authorities.load(hosts.lab.directory / "ca")
     assert ca.certificates().trusted == (ca.signing.certificate_pem,)
     for host in all_hosts:

@@ -1,5 +1,6 @@
 """Reports a disk's logical sector size to the manager. On real block devices."""
 
+import struct
 import subprocess
 from pathlib import Path
 
@@ -24,9 +25,11 @@ async def test_a_disk_tells_its_sector_size(tmp_path: Path, sector_bytes: int) -
 
 def test_a_partition_has_its_disks_sector_size(tmp_path: Path) -> None:
     with loop_device(tmp_path, SIZE, 4096) as disk:
-        subprocess.run(["addpart", disk, "1", "2048", str(80 * MIB // 512)], check=True)
+        entry = struct.pack("<4xB3xII", 0x83, MIB // 4096, 80 * MIB // 4096)
+        Path(disk).write_bytes(bytes(446) + entry + bytes(48) + b"\x55\xaa")  # an MBR
+        subprocess.run(["partx", "--update", disk], check=True)
         found = sysfs.sector_bytes(Path("/sys/class/block", f"{Path(disk).name}p1"))
-        subprocess.run(["delpart", disk, "1"], check=True)
+        subprocess.run(["partx", "--delete", disk], check=True)
     assert found == 4096
 
 
