@@ -294,7 +294,10 @@ async def test_a_removed_host_gets_nothing_from_anybody(hosts: Hosts) -> None:
     assert manager.manager is not None
     await manager.manager.ask(requests.RemoveNode(node=S1))
     await until(lambda: S1 not in other.node.hub.connected())
-    await until(lambda: S1 not in manager.node.hub.connected())
+    # The manager accepts a new session at once, and checks each request against its records.
+    await until(lambda: (S1, False) in manager.node.changes)
+    with pytest.raises(DeniedError, match="not a node of this cluster"):
+        await manager.manager.answer(S1, requests.ShowStatus())
     assert not await gone.node.hub.probe(S2, (HOST,), port)
     raw = await hosts.lab.raw(other.node, directory=gone.tls, server=S2)
     refused = await raw.ask("hello", hello(S1))
