@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from tests.contract.lab_world import LabWorld, aside
 from tests.contract.test_mirror import held
-from vastskyd.model.cluster.records import Serving
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId

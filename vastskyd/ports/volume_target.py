@@ -1,40 +1,80 @@
-"""Defines the port through which a head exports volumes over iSCSI to clients outside the
-cluster."""
+"""Defines the port through which a head serves volumes to clients outside the cluster.
+
+A volume's steps start in this order and stop in reverse: mount, network namespace, services,
+floating address. iSCSI has only the last two.
+"""
 
 from typing import Protocol
 
 import msgspec
 
-from vastskyd.model.cluster.records import Serving
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.ids import VolumeId
 
 
+class PreviousVersion(msgspec.Struct, frozen=True):
+    """A snapshot that SMB clients can browse."""
+
+    name: str
+    """Its time in UTC, as %Y%m%d-%H%M%S."""
+    device: str
+
+
 class ServedVolume(msgspec.Struct, frozen=True):
-    """A volume's device, and who may use it."""
+    """A volume's device and its services. The members after `serving` are set only for a mount."""
 
     volume: VolumeId
     device: str
     serving: Serving
+    name: str = ""
+    size_bytes: int = 0
+    """The size of the device, to which the file system is grown."""
+    history: str = ""
+    """Differs in a clone and after a rollback, when clients must not reclaim their NFS locks."""
+    versions: tuple[PreviousVersion, ...] = ()
+
+
+class ServiceStatus(msgspec.Struct, frozen=True):
+    """The state of a volume's steps."""
+
+    mounted: bool = False
+    ready: bool = False
+    """Whether all steps have started, and clients can reach the address."""
+    problem: str = ""
+    """Which step has failed, and why. Empty while steps are only starting."""
 
 
 class VolumeTarget(Protocol):
     async def served(self) -> tuple[ServedVolume, ...]:
-        """Returns the exported volumes, including exports by an earlier vastskyd. An incompletely
-        configured target has no initiators."""
+        """Returns the served volumes, including those of an earlier vastskyd. A volume whose steps
+        were interrupted is included, and differs from any that could be wanted or is not ready."""
+
+    async def status(self, volume: VolumeId) -> ServiceStatus:
+        """Returns the state of a served volume. This does not access the volume."""
 
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
-        """Returns the initiators that are connected to the volume."""
+        """Returns the connected clients: iSCSI initiator names, or the addresses that have a TCP
+        connection to a mounted volume's floating address."""
+
+    async def missing_packages(self) -> dict[str, str]:
+        """Maps each of "nfs" and "smb" whose server is not installed to the package's name."""
 
     async def serve(self, volume: ServedVolume) -> None:
-        """Exports a volume that is not exported yet. First adds its service address, if it has one.
+        """Starts the steps that are not running, and returns when the volume is ready.
 
-        Raises DeviceError if this host has no interface in the address's network."""
+        An iSCSI volume must not be served yet, or only with these same settings. The settings of a
+        mounted volume may differ from the present ones, except for `device`: only the affected
+        steps are reloaded or restarted. Raises DeviceError if a step fails."""
+
+    async def withdraw_address(self, volume: VolumeId) -> None:
+        """Stops answering for the floating address until the next `serve`. Connections stay open.
+        Does nothing if the volume has no address."""
 
     async def disconnect(self, volume: VolumeId) -> None:
-        """Closes all connections and refuses new ones, without waiting for I/O in flight. When it
-        returns, no initiator can learn how a request ended. Does nothing if the volume is not
-        served."""
+        """Cuts all clients off, without waiting for I/O in flight. When it returns, no client can
+        learn how a request ended. Does nothing if the volume is not served."""
 
     async def stop(self, volume: ServedVolume) -> None:
-        """Closes all connections and releases the volume's address. Returns when all requests have
-        completed."""
+        """Stops all steps and releases the device. Returns when all requests have completed.
+
+        Raises BusyError if another program still uses the mount."""

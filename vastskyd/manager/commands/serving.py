@@ -9,7 +9,8 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import ServeVolume, StopServing
 from vastskyd.model.api.views import ServedAt
 from vastskyd.model.cluster.network import SERVED_PORT
-from vastskyd.model.cluster.records import Serving, Severity, Volume
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import ConflictError, InvalidError
 

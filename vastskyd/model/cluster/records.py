@@ -12,6 +12,7 @@ import msgspec
 
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, Record, SparseRecord
 
@@ -405,20 +406,6 @@ class Attachment(SparseRecord):
     """The previous head, which is being fenced."""
     boot_id: str = ""
     """The head's boot id when it began to attach, repair or detach the volume, or empty."""
-
-
-class Serving(SparseRecord):
-    """The settings with which a volume's head serves it over iSCSI to external initiators."""
-
-    initiators: tuple[str, ...]
-    """The IQNs of the allowed initiators."""
-    user: str
-    secret: str
-    """The CHAP secret for `user`."""
-    address: str = ""
-    """The floating portal address with its prefix length, which moves with the volume from head to
-    head. Empty if initiators use the head's own addresses.
-    """
 
 
 class Scrub(SparseRecord):

@@ -17,9 +17,9 @@ from vastskyd.model.cluster.records import (
     Encryption,
     Layout,
     LegState,
-    Serving,
     Transport,
 )
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 

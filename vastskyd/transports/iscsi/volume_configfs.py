@@ -16,7 +16,7 @@ from pathlib import Path
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.addresses import HostAddresses
-from vastskyd.model.cluster.records import Serving
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.device_names import IQN_PREFIX, served_target
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume
