@@ -1,0 +1,131 @@
+"""Validates the names, users and networks of shares.
+
+They are written to smb.conf, passwd, smbpasswd and the arguments of exportfs without quoting, so
+each has an allow list of characters. The manager checks requests, and a head checks its settings
+again with `check_share`.
+"""
+
+import ipaddress
+import re
+import zlib
+from collections.abc import Collection
+from typing import Final
+
+from vastskyd.model.cluster.serving import Share
+from vastskyd.model.errors import InvalidError
+from vastskyd.model.ids import volume_name
+
+USERS_MAX: Final = 100
+NETWORKS_MAX: Final = 32
+UID_MAX: Final = 2_000_000_000
+"""Samba derives a 32-bit RID from a uid: 2 * uid + 1000."""
+AUTOMATIC_UIDS: Final = range(200_000, 500_000)
+"""Neither distributions nor systemd assign these to accounts (https://systemd.io/UIDS-GIDS)."""
+
+# smb.conf(5), "Special sections". Samba's parser also takes "globals" for "global".
+_RESERVED_SHARES: Final = ("global", "globals", "homes", "printers")
+_RESERVED_USERS: Final = ("root", "nobody", "nogroup", "guest")
+_RESERVED_UIDS: Final = (65534, 65535)
+_USER: Final = re.compile(r"[a-z_][a-z0-9._-]{0,31}")
+_NETWORK: Final = re.compile(r"[0-9A-Fa-f.:]{2,45}(/[0-9]{1,3})?")
+_NT_HASH: Final = re.compile(r"[0-9A-Fa-f]{32}")
+
+
+def share_name(text: str) -> str:
+    """Returns the text as a share's name, which is also the name of its volume."""
+    if volume_name(text).lower() in _RESERVED_SHARES:
+        raise InvalidError(
+            f"a share cannot be named {text}: Samba reserves that name", hint="choose another name"
+        )
+    return text
+
+
+def user_name(text: str) -> str:
+    """Returns the text as a user's name. SMB ignores case, so it is stored in lower case.
+
+    >>> user_name("Alice")
+    'alice'
+    """
+    name = text.lower()
+    if not (text.isascii() and _USER.fullmatch(name)):
+        raise InvalidError(
+            f"{text[:64]!r} is not a user name",
+            hint="use 1 to 32 letters (a to z), digits, dots, underscores and hyphens; begin with"
+            " a letter or an underscore",
+        )
+    if name in _RESERVED_USERS:
+        raise InvalidError(f"the user name {name} is reserved", hint="choose another name")
+    return name
+
+
+def user_uid(uid: int) -> int:
+    if not 0 < uid <= UID_MAX or uid in _RESERVED_UIDS:
+        raise InvalidError(
+            f"a share's user cannot have uid {uid}",
+            hint=f"use 1 to {UID_MAX}, except 65534 and 65535",
+        )
+    return uid
+
+
+def automatic_uid(name: str, taken: Collection[int]) -> int:
+    """Returns a free uid that is derived from the name. A user who is added again, or to a clone
+    of the share, thus owns the same files as before."""
+    position = zlib.crc32(name.encode())
+    while (uid := AUTOMATIC_UIDS[position % len(AUTOMATIC_UIDS)]) in taken:
+        position += 1
+    return uid
+
+
+def nfs_network(text: str) -> str:
+    """Returns the network or single address in canonical form, with a prefix length.
+
+    >>> nfs_network("192.0.2.7"), nfs_network("2001:DB8:0::/64")
+    ('192.0.2.7/32', '2001:db8::/64')
+    """
+    try:
+        found = ipaddress.ip_interface(text) if _NETWORK.fullmatch(text) else None
+    except ValueError:
+        found = None
+    if found is None:
+        raise InvalidError(
+            f"{text[:64]!r} is not an IP network",
+            hint="write a network such as 192.0.2.0/24, or a client's address; host names and"
+            " wildcards are not supported",
+        )
+    if found.ip != found.network.network_address:
+        raise InvalidError(
+            f"{text} is ambiguous: it has host bits",
+            hint=f"write {found.network} for the network, or {found.ip} for this client only",
+        )
+    return str(found.network)
+
+
+def check_share(name: str, share: Share) -> None:
+    """Raises InvalidError unless all settings are valid, canonical and within the limits."""
+    share_name(name)
+    if len(share.nfs) > NETWORKS_MAX:
+        raise InvalidError(
+            f"a share can have at most {NETWORKS_MAX} NFS networks", hint="use larger networks"
+        )
+    if len(share.users) > USERS_MAX:
+        raise InvalidError(
+            f"a share can have at most {USERS_MAX} users", hint="remove users that are not needed"
+        )
+    for each in share.nfs:
+        if nfs_network(each.network) != each.network:
+            raise InvalidError(f"network {each.network} is not in canonical form")
+    for user in share.users:
+        user_uid(user.uid)
+        if user_name(user.name) != user.name:
+            raise InvalidError(f"user name {user.name} is not in lower case")
+        if not _NT_HASH.fullmatch(user.nt_hash):
+            raise InvalidError(f"the password hash of user {user.name} is malformed")
+    _check_unique("network", [each.network for each in share.nfs])
+    _check_unique("user", [user.name for user in share.users])
+    _check_unique("uid", [str(user.uid) for user in share.users])
+
+
+def _check_unique(what: str, values: list[str]) -> None:
+    for value in values:
+        if values.count(value) > 1:
+            raise InvalidError(f"{what} {value} occurs twice", hint=f"name each {what} once")
