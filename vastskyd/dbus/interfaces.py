@@ -350,8 +350,14 @@ VOLUME = Interface(
             raises=(ConflictError, NotFoundError),
         ),
         Method(
+            "ServeMount", requests.ServeMount,
+            "Mounts the volume on its head, with services and an address that follow it.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(ConflictError, NotFoundError),
+        ),
+        Method(
             "StopServing", requests.StopServing,
-            "Stops the iSCSI export, disconnecting any initiators.",
+            "Stops the iSCSI export, or the services and the mount, disconnecting any clients.",
             Action.CHANGE_VOLUME, target=("volume",),
             raises=(NotFoundError,),
         ),

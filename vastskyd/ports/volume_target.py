@@ -42,6 +42,8 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     """Whether all steps have started, and clients can reach the address."""
     problem: str = ""
     """Which step has failed, and why. Empty while steps are only starting."""
+    disconnected: bool = False
+    """Whether `disconnect` was called since the last `stop`."""
 
 
 class VolumeTarget(Protocol):
@@ -57,7 +59,8 @@ class VolumeTarget(Protocol):
         connection to a mounted volume's floating address."""
 
     async def missing_packages(self) -> dict[str, str]:
-        """Maps each of "nfs" and "smb" whose server is not installed to the package's name."""
+        """Maps each of "nfs" and "smb" whose server is not installed to the package's name.
+        Every head calls this every few seconds, so it must not start a process."""
 
     async def serve(self, volume: ServedVolume) -> None:
         """Starts the steps that are not running, and returns when the volume is ready.
@@ -72,9 +75,14 @@ class VolumeTarget(Protocol):
 
     async def disconnect(self, volume: VolumeId) -> None:
         """Cuts all clients off, without waiting for I/O in flight. When it returns, no client can
-        learn how a request ended. Does nothing if the volume is not served."""
+        learn how a request ended; units without an address have been killed. Does nothing if the
+        volume is not served.
+
+        It may be called during `stop`, and after a `serve` that was cancelled or whose vastskyd
+        died. Until `stop`, neither that `serve`, a later one nor systemd may undo it."""
 
     async def stop(self, volume: ServedVolume) -> None:
         """Stops all steps and releases the device. Returns when all requests have completed.
 
-        Raises BusyError if another program still uses the mount."""
+        Raises BusyError if another program still uses the mount. After `disconnect`, such a mount
+        is detached instead."""

@@ -1,16 +1,17 @@
-"""Starts, changes and stops the iSCSI export of volumes."""
+"""Starts and changes the iSCSI export of a volume, and stops serving a volume."""
 
-import ipaddress
 import re
 
 import msgspec
 
+from vastskyd.manager.commands.mounts import check_kind
+from vastskyd.manager.commands.service_checks import checked_address
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import ServeVolume, StopServing
 from vastskyd.model.api.views import ServedAt
 from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.cluster.serving import ServiceKind, Serving
 from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import ConflictError, InvalidError
 
@@ -25,6 +26,7 @@ _INITIATOR = re.compile(
 
 def serve_volume(context: PlanningContext, request: ServeVolume) -> ServedAt:
     volume = context.records.volume(request.volume)
+    check_kind(volume, ServiceKind.ISCSI)
     serving = _changed(context, volume, request)
     if serving != volume.serving:
         context.records.put(msgspec.structs.replace(volume, serving=serving))
@@ -54,7 +56,7 @@ def _changed(context: PlanningContext, volume: Volume, request: ServeVolume) -> 
     if request.initiators:
         serving = msgspec.structs.replace(serving, initiators=_initiators(request.initiators))
     if request.address or request.no_address:
-        address = _address(context, volume, request.address)
+        address = checked_address(context, volume, request.address)
         serving = msgspec.structs.replace(serving, address=address)
     return serving
 
@@ -64,7 +66,8 @@ def stop_serving(context: PlanningContext, request: StopServing) -> None:
     if volume.serving is None:
         return
     context.records.put(msgspec.structs.replace(volume, serving=None))
-    message = f"volume {volume.name} is no longer served by iSCSI"
+    how = " by iSCSI" if volume.serving.mount is None else ""
+    message = f"volume {volume.name} is no longer served{how}"
     context.event(Severity.INFO, "volume-not-served", volume.id, message)
 
 
@@ -82,58 +85,10 @@ def _initiators(names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(found)
 
 
-def _address(context: PlanningContext, volume: Volume, text: str) -> str:
-    """Returns the address with its prefix length, in canonical form."""
-    if not text:
-        return ""
-    try:
-        found = ipaddress.ip_interface(text)
-    except ValueError:
-        found = None
-    if found is None or "/" not in text:
-        raise InvalidError(
-            f"{text!r} is not an address with the prefix length of its network",
-            hint="write for example 192.0.2.10/24",
-        )
-    if reason := "has a zone index" if "%" in text else _why_unusable(found):
-        raise InvalidError(
-            f"{text!r} cannot be a volume's address: it {reason}",
-            hint="choose an unused host address in a network that all of the volume's heads are in",
-        )
-    own = str(found.ip)
-    if any(own in node.addresses for node in context.records.nodes.values()):
-        raise ConflictError(f"{own} is a host's own address", hint="choose an unused address")
-    for other in context.records.volumes.values():
-        taken = "" if other.serving is None else other.serving.address.partition("/")[0]
-        if taken == own and other.id != volume.id:
-            raise ConflictError(
-                f"volume {other.name} has the address {own}", hint="choose another one"
-            )
-    return str(found)
-
-
-def _why_unusable(interface: ipaddress.IPv4Interface | ipaddress.IPv6Interface) -> str:
-    """Returns why a head cannot add this address beside its own in the same network."""
-    ip, network = interface.ip, interface.network
-    is_v4 = ip.version == 4
-    has_special_ends = network.num_addresses > 2  # not on point-to-point links: RFC 3021, RFC 6164
-    reasons = {
-        "is the unspecified address": ip.is_unspecified,
-        "is a loopback address": ip.is_loopback,
-        "is a multicast address": ip.is_multicast,
-        "is a reserved address": ip.is_reserved or ip.packed[0] == 0,
-        "is a link-local address": ip.is_link_local and not is_v4,
-        "needs the prefix length of the heads' network": network.prefixlen in (0, ip.max_prefixlen),
-        "is the network address": has_special_ends and ip == network.network_address,
-        "is the broadcast address": has_special_ends and is_v4 and ip == network.broadcast_address,
-    }
-    return next((reason for reason, applies in reasons.items() if applies), "")
-
-
 def _portals(context: PlanningContext, volume: Volume, serving: Serving) -> tuple[str, ...]:
     """Returns the iSCSI portals: the volume's own address, or else its head's addresses."""
     if serving.address:
-        addresses: tuple[str, ...] = (serving.address.partition("/")[0],)
+        addresses: tuple[str, ...] = (serving.ip,)
     else:
         head = None if volume.attachment is None else volume.attachment.head
         node = None if head is None else context.records.nodes.get(head)

@@ -13,6 +13,7 @@ from vastskyd.manager.commands import (
     join,
     maintenance,
     managers,
+    mounts,
     nodes,
     serving,
     snapshots,
@@ -46,6 +47,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.SetLayout: copies.set_layout,
         requests.SetVolumeTransport: transports.set_volume_transport,
         requests.ServeVolume: serving.serve_volume,
+        requests.ServeMount: mounts.serve_mount,
         requests.StopServing: serving.stop_serving,
         # Snapshots and clones
         requests.CreateSnapshot: snapshots.create_snapshot,

@@ -10,6 +10,7 @@ from vastskyd.manager.commands.copies import (
     older_release,
 )
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
+from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.snapshots import (
     check_pools,
 )
@@ -108,6 +109,9 @@ def _standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple
 def set_standby(context: PlanningContext, request: SetStandby) -> None:
     volume = context.records.volume(request.volume)
     heads = _standby_heads(context, request.heads)
+    for head in heads:
+        if context.node_status[head].online:
+            check_service_head(context, head, volume)
     context.records.put(msgspec.structs.replace(volume, standby=heads))
     names = ", ".join(heads) or "none"
     message = f"volume {volume.name}: standby heads: {names}"
@@ -240,6 +244,7 @@ def _check_head(context: PlanningContext, head: Node, volume: Volume) -> None:
     if status.report is not None and not status.knows_layouts_of(volume):
         raise older_release([head.id], f"layout {volume.layout}")
     check_head(context, head, volume)
+    check_service_head(context, head.id, volume)
 
 
 def _report_forced(context: PlanningContext, volume: Volume, head: NodeId) -> None:

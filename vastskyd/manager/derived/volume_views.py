@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
 from vastskyd.manager.derived.health import Health, healths, volume_health
+from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.rules.copy_changes import change_note
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
@@ -233,6 +234,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         snapshot_every_s=0.0 if volume.schedule is None else volume.schedule.every_s,
         snapshot_keep=0 if volume.schedule is None else volume.schedule.keep,
         served_address="" if volume.serving is None else volume.serving.address,
+        service=service_view(context, volume),
     )
 
 

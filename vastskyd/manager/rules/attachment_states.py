@@ -150,6 +150,10 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
         why = f"{attachment.head} has not reported that it supports layout {volume.layout}"
         _fail_late_attach(context, volume, attachment, why)
         return
+    if not (attachment.mending or context.node_status[attachment.head].can_mount(volume)):
+        why = f"{attachment.head} has not reported that it can serve a mounted volume"
+        _fail_late_attach(context, volume, attachment, why)
+        return
     missing = _missing_quorum(context, volume, attachment)
     if missing := missing or _only_suspect_legs(context, volume, attachment):
         _fail_late_attach(context, volume, attachment, missing)

@@ -19,13 +19,13 @@ from vastskyd.model.cluster.records import (
     Transport,
     Volume,
 )
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.state.reported_state import (
     DiskStatus,
     ExtentCondition,
     ExtentStatus,
-    HeadReportedState,
     LegCondition,
     NodeReportedState,
     ScrubStatus,
@@ -76,7 +76,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
                 report,
                 sequence=0,
                 storage=StorageReportedState(candidates=storage.candidates),
-                head=HeadReportedState(),
+                head=msgspec.structs.replace(head, volumes=()),
             ),
             seen=True,
             disks={status.id: status for status in storage.disks},
@@ -89,9 +89,28 @@ class NodeStatus(msgspec.Struct, frozen=True):
         )
 
     def can_use(self, volume: Volume) -> bool:
-        """Returns whether a head with this status supports the volume's layout and transport."""
+        """Returns whether a head with this status supports the volume's layout, transport and
+        services."""
         by = (Transport.NBD,) if self.report is None else self.report.transports
-        return self.knows_layouts_of(volume) and volume.transport in by
+        serving = volume.serving
+        if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
+            return False
+        return self.knows_layouts_of(volume) and self.can_mount(volume) and volume.transport in by
+
+    def can_mount(self, volume: Volume) -> bool:
+        """Returns False if the volume is served as a mount, which the node's release cannot do."""
+        return volume.serving is None or volume.serving.mount is None or self.knows_mounts
+
+    def missing_packages(self, serving: Serving) -> list[str]:
+        """Returns the packages that the head lacks for a share."""
+        missing = () if self.report is None else self.report.head.missing_packages
+        protocols = () if serving.share is None else serving.share.protocols
+        return [package for protocol, package in missing if protocol in protocols]
+
+    def unlisted_units(self, serving: Serving) -> list[str]:
+        """Returns the units that the head's configuration does not allow."""
+        allowed = () if self.report is None else self.report.head.allowed_units
+        return [unit for unit in serving.units if unit not in allowed]
 
     def knows_layouts_of(self, volume: Volume) -> bool:
         """Returns whether a head with this status can run each of the volume's segments.
@@ -120,6 +139,10 @@ class NodeStatus(msgspec.Struct, frozen=True):
     @property
     def knows_thin_clones(self) -> bool:
         return self.report is not None and self.report.thin_clones
+
+    @property
+    def knows_mounts(self) -> bool:
+        return self.report is not None and self.report.mounts
 
     def serves(self, transport: Transport) -> bool:
         """Returns whether the node's release can export legs over the transport."""

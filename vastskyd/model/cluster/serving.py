@@ -1,13 +1,44 @@
 """Defines how a volume is served to machines outside the cluster: over iSCSI, or mounted for NFS,
 SMB and other services that follow it from head to head."""
 
+import hashlib
+import re
 from collections.abc import Mapping
+from enum import StrEnum
 from typing import ClassVar, Final
 
+import msgspec
+
+from vastskyd.model.errors import InvalidError
 from vastskyd.model.record import SparseRecord
 
 MOUNT_ROOT: Final = "/srv/vastsky"
 """A served volume is mounted below this directory, under its name."""
+UNITS_MAX: Final = 16
+# A subset of the names of systemd.unit(5), without escapes and without a leading hyphen.
+UNIT_PATTERN: Final = r"\A(?=.{1,255}\Z)[A-Za-z0-9][A-Za-z0-9:_.-]*(@[A-Za-z0-9:_.-]+)?\.service\Z"
+# The user names that systemd accepts in strict mode (USER_NAMES.md).
+_OWNER = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,30}")
+_DIGEST_DIGITS = 16
+
+
+class ServiceKind(StrEnum):
+    """How a volume is served."""
+
+    ISCSI = "iscsi"
+    MOUNT = "mount"  # mounted for systemd units
+    SHARE = "share"  # mounted for NFS or SMB
+
+
+class ServiceState(StrEnum):
+    """The state of a served volume's services."""
+
+    STOPPED = "stopped"  # the volume is detached
+    STARTING = "starting"  # also while changed settings are applied
+    SERVING = "serving"
+    STALLED = "stalled"  # the address is withdrawn, because writes wait for a quorum
+    FAILED = "failed"  # the head keeps retrying
+    UNKNOWN = "unknown"  # the head is unreachable, or its release does not report services
 
 
 class Mount(SparseRecord):
@@ -37,6 +68,9 @@ class ShareUser(SparseRecord):
     nt_hash: str
     """32 hexadecimal digits. It is as secret as the password."""
 
+    def __repr__(self) -> str:
+        return _repr_without(self, "nt_hash")
+
 
 class Share(SparseRecord):
     """The file servers of a mounted volume."""
@@ -44,6 +78,11 @@ class Share(SparseRecord):
     nfs: tuple[NfsNetwork, ...] = ()
     smb: bool = False
     users: tuple[ShareUser, ...] = ()
+
+    @property
+    def protocols(self) -> tuple[str, ...]:
+        """Those of "nfs" and "smb" that are enabled."""
+        return tuple(name for name, used in (("nfs", self.nfs), ("smb", self.smb)) if used)
 
 
 class Serving(SparseRecord):
@@ -66,3 +105,51 @@ class Serving(SparseRecord):
     units: tuple[str, ...] = ()
     """The systemd services that run while the volume is mounted."""
     share: Share | None = None
+
+    def __repr__(self) -> str:
+        return _repr_without(self, "secret")
+
+    @property
+    def kind(self) -> ServiceKind:
+        if self.mount is None:
+            return ServiceKind.ISCSI
+        return ServiceKind.MOUNT if self.share is None else ServiceKind.SHARE
+
+    @property
+    def ip(self) -> str:
+        """The floating address without its prefix length."""
+        return self.address.partition("/")[0]
+
+    def digest(self) -> str:
+        """Identifies the settings, so that a head can report which ones it has applied."""
+        return hashlib.sha256(msgspec.msgpack.encode(self)).hexdigest()[:_DIGEST_DIGITS]
+
+
+def _repr_without(record: SparseRecord, secret: str) -> str:
+    shown = (name for name in record.__struct_fields__ if name != secret)
+    members = ", ".join(f"{name}={getattr(record, name)!r}" for name in shown)
+    return f"{type(record).__name__}({members})"
+
+
+def mount_point(volume_name: str) -> str:
+    return f"{MOUNT_ROOT}/{volume_name}"
+
+
+def unit_name(text: str) -> str:
+    """Returns the text if it is the name of a systemd service, or raises InvalidError."""
+    if not re.match(UNIT_PATTERN, text):
+        raise InvalidError(
+            f"{text[:80]!r} is not the name of a systemd service",
+            hint="write the full name, such as my-db.service or my-db@main.service",
+        )
+    return text
+
+
+def owner_name(text: str) -> str:
+    """Returns the text if it is a user name, or raises InvalidError."""
+    if not _OWNER.fullmatch(text):
+        raise InvalidError(
+            f"{text[:80]!r} is not a user name",
+            hint="name a user that exists on every head; numeric ids are not accepted",
+        )
+    return text

@@ -215,10 +215,24 @@ class PoolReport(SparseRecord):
     """The latest snapshots that this daemon has created, by thin device id."""
 
 
+class ServiceReport(SparseRecord):
+    """The services of a served volume, as its head sees them."""
+
+    mounted: bool = False
+    ready: bool = False
+    """Whether all steps have started."""
+    settings: str = ""
+    """The digest of the settings that the head has applied."""
+    withdrawn: bool = False
+    """The floating address is withdrawn, because writes wait for a quorum."""
+    clients: int = 0
+    problem: str = ""
+
+
 class VolumeStatus(SparseRecord):
     """A volume's devices on its head. Volumes without devices are not reported."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"size_bytes": 1, "pool": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"size_bytes": 1, "pool": 1, "service": 2}
 
     id: VolumeId
     epoch: int
@@ -235,12 +249,19 @@ class VolumeStatus(SparseRecord):
     size_bytes: int = 0
     """The size of that device; 0 without one."""
     pool: PoolReport | None = None
+    service: ServiceReport | None = None
 
 
 class HeadReportedState(SparseRecord):
     """The observed state of a head."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"missing_packages": 2, "allowed_units": 2}
+
     volumes: tuple[VolumeStatus, ...] = ()
+    missing_packages: tuple[tuple[str, str], ...] = ()
+    """Each of "nfs" and "smb" whose server is not installed, with the name of its package."""
+    allowed_units: tuple[str, ...] = ()
+    """The setting `serve.units`."""
 
 
 class NodeReportedState(SparseRecord):
@@ -255,6 +276,7 @@ class NodeReportedState(SparseRecord):
         "pools": 1,
         "can_manage": 1,
         "thin_clones": 2,
+        "mounts": 2,
     }
 
     boot_id: str
@@ -282,6 +304,8 @@ class NodeReportedState(SparseRecord):
     """Whether the node supports thin pools, which snapshots require."""
     thin_clones: bool = False
     """Whether the node supports thin clones of thin volumes."""
+    mounts: bool = False
+    """Whether the node's release supports volumes that are served as mounts."""
     can_manage: bool | None = None
     """Whether the node can become one of several managers; None if its release supports only one.
     """

@@ -222,8 +222,32 @@ class ServeVolume(ChangeRequest):
     """Remove the floating address, so that initiators use the head's own addresses."""
 
 
+class ServeMount(ChangeRequest):
+    """Mounts a volume on its head and runs services there, or changes these settings."""
+
+    volume: str
+    units: tuple[str, ...] = ()
+    """A systemd service to run while the volume is mounted. Each head must list it in
+    `serve.units`. Replaces the current list. API: Empty keeps it."""
+    no_units: bool = False
+    """Remove all units, so that the volume is only mounted."""
+    address: str = ""
+    """A floating IP address with its prefix length. The units then run in a network namespace that
+    has only this address. API: Empty keeps the current address, if any."""
+    no_address: bool = False
+    """Remove the floating address and the gateway, so that the units use the head's network."""
+    gateway: str | None = None
+    """The default gateway of the floating address; empty for the head's gateway in that network.
+    API: Omit it to keep the current one."""
+    owner: str | None = None
+    """The user who owns the mount point on every head; empty to leave the owner unchanged. API:
+    Omit it to keep the current one."""
+    mkfs: bool = False
+    """Create an ext4 file system before the next mount, unless the volume has a signature."""
+
+
 class StopServing(ChangeRequest):
-    """Stops a volume's iSCSI export, disconnecting its initiators."""
+    """Stops a volume's iSCSI export, or stops its services and unmounts it."""
 
     volume: str
 

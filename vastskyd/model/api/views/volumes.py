@@ -11,6 +11,7 @@ from vastskyd.model.cluster.records import (
     Transport,
     VolumeState,
 )
+from vastskyd.model.cluster.serving import ServiceKind, ServiceState
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Duration, PointInTime, Record
 
@@ -128,6 +129,31 @@ class SnapshotList(Record):
     """The snapshots, grouped by volume, oldest first."""
 
 
+class ServiceView(Record):
+    """The services that follow a volume from head to head."""
+
+    kind: ServiceKind
+    """How the volume is served."""
+    state: ServiceState
+    """`stopped` while the volume is detached, `stalled` while its address is withdrawn because
+    writes wait, and `unknown` while its head is unreachable."""
+    address: str
+    """The floating address with its prefix length; empty if there is none."""
+    gateway: str
+    """The services' default gateway; empty for the head's."""
+    mount_point: str
+    """Where the head mounts the volume; empty for iSCSI."""
+    owner: str
+    """The user who owns the mount point; empty if the head leaves it unchanged."""
+    units: tuple[str, ...]
+    """The systemd services that run while the volume is mounted."""
+    clients: int
+    """The number of iSCSI initiators, or of addresses with a TCP connection to the floating
+    address."""
+    problem: str
+    """Which step has failed, and why."""
+
+
 class VolumeView(Record):
     """A volume of the cluster."""
 
@@ -143,6 +169,7 @@ class VolumeView(Record):
         "snapshot_every_s": 1,
         "snapshot_keep": 1,
         "served_address": 2,
+        "service": 2,
     }
 
     id: VolumeId
@@ -183,7 +210,7 @@ class VolumeView(Record):
     transport: Transport = Transport.NBD
     """How the volume's head reaches its legs on other hosts."""
     initiators: tuple[str, ...] = ()
-    """The iSCSI initiators that may connect to the volume; empty if it is not served."""
+    """The iSCSI initiators that may connect to the volume; empty without an iSCSI export."""
     thin: bool = False
     """Whether the volume is thinly provisioned."""
     snapshots: tuple[SnapshotView, ...] = ()
@@ -198,8 +225,9 @@ class VolumeView(Record):
     snapshot_keep: int = 0
     """How many scheduled snapshots are kept."""
     served_address: str = ""
-    """The floating address of the volume's iSCSI target, with its prefix length; empty if it has
-    none."""
+    """The volume's floating address, with its prefix length; empty if it has none."""
+    service: ServiceView | None = None
+    """The volume's services; none if it is not served."""
 
 
 class ServedAt(Record):
@@ -213,6 +241,9 @@ class ServedAt(Record):
     """The user's name for CHAP."""
     secret: str
     """The secret for CHAP."""
+
+    def __repr__(self) -> str:
+        return f"ServedAt(target={self.target!r}, portals={self.portals!r}, user={self.user!r})"
 
 
 class VolumeList(Record):

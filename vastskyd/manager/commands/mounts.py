@@ -1,0 +1,86 @@
+"""Serves a volume as a mounted file system, with systemd units that follow it from head to head."""
+
+import msgspec
+
+from vastskyd.manager.commands.service_checks import (
+    check_service_heads,
+    checked_address,
+    checked_gateway,
+)
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.api.requests import ServeMount
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.serving import (
+    UNITS_MAX,
+    Mount,
+    ServiceKind,
+    Serving,
+    mount_point,
+    owner_name,
+    unit_name,
+)
+from vastskyd.model.errors import ConflictError, InvalidError
+
+
+def serve_mount(context: PlanningContext, request: ServeMount) -> None:
+    volume = context.records.volume(request.volume)
+    check_kind(volume, ServiceKind.MOUNT)
+    serving = _changed(context, volume, request)
+    changed = msgspec.structs.replace(volume, serving=serving)
+    check_service_heads(context, changed)
+    if changed == volume:
+        return
+    context.records.put(changed)
+    message = f"volume {volume.name} is served at {mount_point(volume.name)}"
+    message += f" with {', '.join(serving.units)}" if serving.units else ""
+    context.event(Severity.INFO, "volume-served", volume.id, message)
+
+
+def check_kind(volume: Volume, kind: ServiceKind) -> None:
+    """Raises ConflictError if the volume is already served in another way."""
+    if volume.serving is None or volume.serving.kind is kind:
+        return
+    stop = f"stop that first: `vastskyctl volume serve {volume.name} --stop`"
+    what, hint = {
+        ServiceKind.ISCSI: ("is served over iSCSI", stop),
+        ServiceKind.MOUNT: ("is served as a mount", f"change it with --mount, or {stop}"),
+        ServiceKind.SHARE: ("is a share", f"change it with `vastskyctl share set {volume.name}`"),
+    }[volume.serving.kind]
+    raise ConflictError(f"volume {volume.name} {what}", hint=hint)
+
+
+def _changed(context: PlanningContext, volume: Volume, request: ServeMount) -> Serving:
+    """Returns the volume's settings. Those that the request omits stay unchanged."""
+    for name, removed in (("address", request.no_address), ("units", request.no_units)):
+        if removed and getattr(request, name):
+            raise InvalidError(f"{name} and no_{name} cannot be combined")
+    old = volume.serving or Serving(initiators=(), user="", secret="")
+    mount = old.mount or Mount()
+    address = "" if request.no_address else old.address
+    address = checked_address(context, volume, request.address) or address
+    kept_gateway = old.gateway if address else ""
+    owner = mount.owner if request.owner is None else request.owner
+    return msgspec.structs.replace(
+        old,
+        address=address,
+        gateway=checked_gateway(
+            address, kept_gateway if request.gateway is None else request.gateway
+        ),
+        mount=Mount(create=mount.create or request.mkfs, owner=owner and owner_name(owner)),
+        units=() if request.no_units else _units(context, volume, request.units) or old.units,
+    )
+
+
+def _units(context: PlanningContext, volume: Volume, names: tuple[str, ...]) -> tuple[str, ...]:
+    if len(names) > UNITS_MAX:
+        raise InvalidError(f"at most {UNITS_MAX} units can follow a volume")
+    units = tuple(dict.fromkeys(unit_name(name) for name in names))
+    for other in context.records.volumes.values() if units else ():
+        if other.serving is None or other.id == volume.id:
+            continue
+        if taken := [unit for unit in units if unit in other.serving.units]:
+            raise ConflictError(
+                f"{taken[0]} already follows volume {other.name}",
+                hint="use one instance of a template unit for each volume",
+            )
+    return units

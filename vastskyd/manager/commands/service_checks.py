@@ -1,0 +1,133 @@
+"""Validates the settings of a served volume, and checks that its heads can run its services."""
+
+import ipaddress
+from collections.abc import Iterable
+
+from vastskyd.manager.commands.copies import check_reported, older_release
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.ids import NodeId
+
+_Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
+_FEATURE = "serving a mounted volume"
+
+
+def check_service_heads(context: PlanningContext, volume: Volume) -> None:
+    """Raises ConflictError unless the volume's head and standby heads can run its services, and
+    every manager can store its settings. Offline hosts are checked when they get the volume."""
+    if volume.serving is None or volume.serving.mount is None:
+        return
+    attachment = volume.user_attachment()
+    heads = [] if attachment is None else [attachment.head]
+    heads += [] if attachment is None or attachment.then is None else [attachment.then]
+    for head in (*heads, *volume.standby):
+        if context.node_status[head].online:
+            check_service_head(context, head, volume)
+    _check_release(context, context.records.the_cluster().managers)
+
+
+def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -> None:
+    """Raises ConflictError if the head cannot run the volume's services."""
+    if volume.serving is None or volume.serving.mount is None:
+        return
+    _check_release(context, [head])
+    status = context.node_status[head]
+    if packages := status.missing_packages(volume.serving):
+        raise ConflictError(
+            f"{head} cannot serve volume {volume.name}: it lacks {' and '.join(packages)}",
+            hint=f"on {head}, install {' '.join(packages)} with the package manager",
+        )
+    if units := status.unlisted_units(volume.serving):
+        raise ConflictError(
+            f"{head} does not allow {', '.join(units)} to follow a volume",
+            hint=f"on {head}, add it to `units` under [serve] in /etc/vastsky/vastskyd.toml, and"
+            " run `systemctl reload vastskyd`",
+        )
+
+
+def _check_release(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
+    statuses = {node: context.node_status[node] for node in nodes}
+    if older := [node for node, each in statuses.items() if each.online and not each.knows_mounts]:
+        check_reported(context, older)
+        raise older_release(older, _FEATURE)
+
+
+def checked_address(context: PlanningContext, volume: Volume, text: str) -> str:
+    """Returns the volume's floating address with its prefix length, in canonical form. An empty
+    text stays empty."""
+    if not text:
+        return ""
+    try:
+        found = ipaddress.ip_interface(text)
+    except ValueError:
+        found = None
+    if found is None or "/" not in text:
+        raise InvalidError(
+            f"{text!r} is not an address with the prefix length of its network",
+            hint="write for example 192.0.2.10/24",
+        )
+    if reason := "has a zone index" if "%" in text else _why_unusable(found):
+        raise InvalidError(
+            f"{text!r} cannot be a volume's address: it {reason}",
+            hint="choose an unused host address in a network that all of the volume's heads are in",
+        )
+    own = str(found.ip)
+    if any(own in node.addresses for node in context.records.nodes.values()):
+        raise ConflictError(f"{own} is a host's own address", hint="choose an unused address")
+    for other in context.records.volumes.values():
+        if other.serving is not None and other.serving.ip == own and other.id != volume.id:
+            raise ConflictError(
+                f"volume {other.name} has the address {own}", hint="choose another one"
+            )
+    return str(found)
+
+
+def checked_gateway(address: str, text: str) -> str:
+    """Returns the gateway in canonical form. `address` is a result of `checked_address`. An empty
+    text stays empty."""
+    if not text:
+        return ""
+    if not address:
+        raise InvalidError(
+            "a gateway requires a floating address",
+            hint="give an address too, or remove the gateway with --gateway ''",
+        )
+    own = ipaddress.ip_interface(address)
+    try:
+        gateway = None if "%" in text else ipaddress.ip_address(text)
+    except ValueError:
+        gateway = None
+    if gateway is None:
+        raise InvalidError(f"{text!r} is not an IP address", hint="write for example 192.0.2.1")
+    # IPv6 routers are usually known by their link-local addresses.
+    is_link_local = gateway.version == own.version == 6 and gateway.is_link_local
+    is_neighbour = (
+        gateway in own.network
+        and gateway != own.ip
+        and not _why_unusable(ipaddress.ip_interface(f"{gateway}/{own.network.prefixlen}"))
+    )
+    if not (is_link_local or is_neighbour):
+        raise InvalidError(
+            f"{gateway} cannot be the gateway of {address}",
+            hint=f"name a router in the network {own.network}",
+        )
+    return str(gateway)
+
+
+def _why_unusable(interface: _Interface) -> str:
+    """Returns why a head cannot add this address beside its own in the same network."""
+    ip, network = interface.ip, interface.network
+    is_v4 = ip.version == 4
+    has_special_ends = network.num_addresses > 2  # not on point-to-point links: RFC 3021, RFC 6164
+    reasons = {
+        "is the unspecified address": ip.is_unspecified,
+        "is a loopback address": ip.is_loopback,
+        "is a multicast address": ip.is_multicast,
+        "is a reserved address": ip.is_reserved or ip.packed[0] == 0,
+        "is a link-local address": ip.is_link_local and not is_v4,
+        "needs the prefix length of the heads' network": network.prefixlen in (0, ip.max_prefixlen),
+        "is the network address": has_special_ends and ip == network.network_address,
+        "is the broadcast address": has_special_ends and is_v4 and ip == network.broadcast_address,
+    }
+    return next((reason for reason, applies in reasons.items() if applies), "")

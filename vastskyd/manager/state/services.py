@@ -1,0 +1,31 @@
+"""Looks up what heads report of the services that follow a volume."""
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.state.reported_state import ServiceReport
+
+
+def service_report(context: PlanningContext, volume: Volume) -> ServiceReport | None:
+    """Returns the report for the current attachment; None while its head is offline."""
+    status = volume_status(context, volume)
+    if status is None or volume.attachment is None:
+        return None
+    return status.service if context.node_status[volume.attachment.head].online else None
+
+
+def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
+    attachment = volume.user_attachment()
+    if volume.serving is None or attachment is None:
+        return ServiceState.STOPPED
+    head = context.node_status[attachment.head]
+    if not head.online or not head.knows_mounts:
+        return ServiceState.UNKNOWN
+    report = service_report(context, volume) or ServiceReport()
+    if report.withdrawn:
+        return ServiceState.STALLED
+    if report.problem:
+        return ServiceState.FAILED
+    is_current = report.settings == volume.serving.digest()
+    return ServiceState.SERVING if report.ready and is_current else ServiceState.STARTING
