@@ -7,21 +7,21 @@ from functools import partial
 from pathlib import Path
 
 from vastskyd import __version__
-from vastskyd.config.files import load
-from vastskyd.config.settings import DEFAULT_PATH
 from vastskyd.config.system_paths import start_hint
-from vastskyd.model.errors import InvalidError
 
 
 def main() -> None:
     """Runs the program. Exits with status 1 on failure, and 2 if the configuration is invalid.
 
-    The daemon is imported only when needed: `systemctl reload` waits for `--check-config`, and the
-    daemon's modules load several times more slowly than the configuration's.
+    Modules are imported only when needed: `systemctl reload` waits for `--check-config`, and
+    `--tickle` runs once for each served volume.
     """
     parser = argparse.ArgumentParser(prog="vastskyd", description="The Vastsky storage daemon.")
     parser.add_argument(
-        "--config", type=Path, metavar="FILE", help=f"read FILE instead of {DEFAULT_PATH}"
+        "--config",
+        type=Path,
+        metavar="FILE",
+        help="read FILE instead of /etc/vastsky/vastskyd.toml",
     )
     parser.add_argument(
         "--check-config", action="store_true", help="check the configuration and exit"
@@ -30,6 +30,11 @@ def main() -> None:
         "--let-go",
         action="store_true",
         help="deactivate this host's volumes (run by vastsky-let-go.service at shutdown)",
+    )
+    parser.add_argument(
+        "--tickle",
+        metavar="DIRECTORY",
+        help="make a served volume's clients reconnect (run by vastsky-tickle@.service)",
     )
     _add_install_options(parser)
     parser.add_argument(
@@ -59,19 +64,31 @@ def main() -> None:
 
         program.let_volumes_go()
         return
-    read = partial(load, arguments.config or DEFAULT_PATH, needed=arguments.config is not None)
+    if arguments.tickle is not None:
+        from vastskyd.transports.served import tickle  # noqa: PLC0415 — see above
+
+        tickle.run(arguments.tickle)
+    _run_daemon(arguments.config, check_only=arguments.check_config)
+
+
+def _run_daemon(config: Path | None, *, check_only: bool) -> None:
+    from vastskyd.config.files import load  # noqa: PLC0415 — see main
+    from vastskyd.config.settings import DEFAULT_PATH  # noqa: PLC0415
+    from vastskyd.model.errors import InvalidError  # noqa: PLC0415
+
+    read = partial(load, config or DEFAULT_PATH, needed=config is not None)
     try:
         loaded = read()
     except InvalidError as error:
         sys.stderr.write(f"{error.message}\n")
         sys.exit(2)
-    if arguments.check_config:
+    if check_only:
         return
     if os.geteuid() != 0:
         hint = start_hint("use `systemctl start vastskyd`")
         sys.stderr.write(f"vastskyd must run as root; {hint}\n")
         sys.exit(1)
-    from vastskyd import program  # noqa: PLC0415 — see above
+    from vastskyd import program  # noqa: PLC0415 — see main
 
     program.run(loaded, read)
 

@@ -24,6 +24,8 @@ EXPOSURE_MOST = {
     "vastsky-let-go.service": 30,
     "vastsky-attach@.service": 10,
     "vastsky-backup@.service": 14,
+    "vastsky-smb@.service": 29,
+    "vastsky-tickle@.service": 21,
     "vastsky-etcd.service": 12,
     "vastsky-file@.service": 35,
 }
@@ -60,6 +62,29 @@ OPEN = {
     "vastsky-export@.service": ANY_OPEN | {"UMask"},  # vastskyd's way to the socket is the group
     "vastsky-let-go.service": DAEMON_OPEN | {"PrivateTmp"},  # neither /tmp nor a folder in it
     "vastsky-attach@.service": ANY_OPEN | {"PrivateUsers"},
+    # smbd acts as each of its users.
+    "vastsky-smb@.service": ANY_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_CHOWN_FSETID_SETFCAP",
+        "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",
+        "CapabilityBoundingSet_CAP_KILL",
+        "CapabilityBoundingSet_CAP_NET_BIND_SERVICE_BROADCAST_RAW",
+        "CapabilityBoundingSet_CAP_SET_UID_GID_PCAP",
+        "IPAddressDeny",
+        "PrivateUsers",
+        "RestrictSUIDSGID",
+        "SystemCallFilter_privileged",
+        "SystemCallFilter_resources",
+        "UMask",
+    },
+    "vastsky-tickle@.service": ANY_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",
+        "CapabilityBoundingSet_CAP_NET_BIND_SERVICE_BROADCAST_RAW",
+        "IPAddressDeny",
+        "PrivateUsers",
+        "RestrictAddressFamilies_AF_PACKET",
+    },
     "vastsky-etcd.service": ANY_OPEN | {"UMask", "IPAddressDeny"},
     # It writes where an administrator wants it.
     "vastsky-backup@.service": ANY_OPEN
