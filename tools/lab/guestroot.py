@@ -18,6 +18,7 @@ PACKAGE_NAMES = """
     netcat-openbsd less busybox-static lvm2 multipath-tools kpartx udisks2 fdisk
     thin-provisioning-tools cockpit-ws cockpit-bridge cockpit-system
     dbus-user-session sudo etcd-server python3-jeepney
+    nfs-kernel-server samba smbclient cifs-utils restic python3-pyfuse3 fuse3
 """
 PACKAGES = PACKAGE_NAMES.split()
 
@@ -46,6 +47,8 @@ MASKED_NAMES = """
     lvm2-monitor.service lvm2-lvmpolld.socket lvm2-lvmpolld.service blk-availability.service
     lvm-devices-import.path lvm-devices-import.service dm-event.socket dm-event.service
     udisks2.service cockpit.socket etcd.service
+    smbd.service nmbd.service samba-ad-dc.service rpcbind.service rpcbind.socket
+    nfs-server.service nfs-client.target nfs-blkmap.service fsidd.service
 """
 MASKED = MASKED_NAMES.split()
 """Units that cost time at boot and change nothing for what is tested."""
@@ -179,6 +182,8 @@ def add_lab_files(root: Path) -> None:
     mask(root, MASKED)
     for name in MASKED_GENERATORS:  # an empty file masks one: systemd.generator(7)
         write_file(root, f"/etc/systemd/system-generators/systemd-{name}-generator", "")
+    for name in ("nfs-server-generator", "rpc-pipefs-generator", "nfsroot-generator"):
+        write_file(root, f"/etc/systemd/system-generators/{name}", "")
     want(root, "multi-user.target", "vastsky-lab-net.service")
     want(root, "network-online.target", "vastsky-lab-net.service")
     want(root, "sysinit.target", "vastsky-lab-agent.service")

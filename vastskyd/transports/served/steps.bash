@@ -1,0 +1,326 @@
+# The steps of a served volume: `bash steps STEP`, run by its units outside vastskyd's sandbox.
+#
+# vastskyd copies this file beside the volume's `environment`, so the release that started a step
+# also stops it. Every step can be repeated. It is not written in Python because clients wait for
+# these steps, one after the other, during a failover.
+set -euo pipefail
+shopt -s nullglob
+export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
+
+readonly SETTINGS=${0%/*}
+readonly ID=${SETTINGS##*/}
+readonly NAMESPACE=vastsky-$ID
+readonly HOST_LINK=vsky${ID: -11}
+readonly DROP_IN=50-vastsky-$ID.conf
+# The ends of the veth pair. They see only each other, so all volumes can use the same addresses.
+readonly HOST_MAC=02:76:73:6b:79:01 SERVICE_MAC=02:76:73:6b:79:02
+. "$SETTINGS/environment"
+
+# vastskyd reports the file `problem` as the reason for a failed unit.
+fail() {
+    printf '%s\n' "$*" | tee "$SETTINGS/problem" >&2
+    exit 1
+}
+
+# must WHAT COMMAND...
+must() {
+    local output
+    output=$("${@:2}" 2>&1) || fail "cannot $1: ${output:-status $?}"
+}
+
+# --- mount --------------------------------------------------------------------------------------
+
+is_mounted() {
+    local number
+    number=$(mountpoint --fs-devno "$2" 2>/dev/null) || return 1
+    [[ $number == "$(mountpoint --devno "$1")" ]] || fail "another device is mounted at $2"
+}
+
+mount_start() {
+    if ! is_mounted "$DEVICE" "$MOUNT"; then
+        prepare_file_system
+        mkdir -p "$MOUNT"
+        must "mount the file system" mount -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
+    fi
+    [[ -z $OWNER ]] || set_owner
+    [[ -z $SHARE ]] || prepare_share
+    bind_units
+}
+
+prepare_file_system() {
+    local status=0 output
+    blkid --probe "$DEVICE" >/dev/null || status=$?
+    if ((status == 2)); then # blkid(8): no signature
+        [[ -n $CREATE_OPTIONS ]] || fail "the volume has no file system"
+        # mke2fs writes the primary superblock last, so an interrupted run leaves no signature.
+        must "create the file system" mkfs.ext4 -q -T default -m 0 -e remount-ro \
+            -E "$CREATE_OPTIONS" "$DEVICE"
+        return
+    fi
+    status=0
+    output=$(fsck -T "$DEVICE" -- -p 2>&1) || status=$?
+    ((status < 4)) || # fsck(8): 1 and 2 mean that errors were corrected
+        fail "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
+}
+
+# The owner's uid can differ from head to head. The top directory changes last, so that an
+# interrupted run is repeated.
+set_owner() {
+    local uid gid old_uid old_gid
+    uid=$(id -u "$OWNER" 2>/dev/null) || fail "this host has no user $OWNER"
+    gid=$(id -g "$OWNER")
+    read -r old_uid old_gid < <(stat -c '%u %g' "$MOUNT")
+    [[ $old_uid:$old_gid != "$uid:$gid" ]] || return 0
+    if ((old_uid != 0)); then
+        must "change the files' owner" find "$MOUNT" -xdev -mindepth 1 \
+            \( -uid "$old_uid" -exec chown -h "$uid" {} + \) , \
+            \( -gid "$old_gid" ! -gid 0 -exec chgrp -h "$gid" {} + \)
+    fi
+    must "change the owner of $MOUNT" chown "$uid:$gid" "$MOUNT"
+}
+
+prepare_share() {
+    local directory
+    for directory in files state state/nfs state/history; do
+        [[ ! -L $MOUNT/$directory ]] || fail "$MOUNT/$directory is a symbolic link"
+    done
+    [[ -d $MOUNT/files ]] || must "create $MOUNT/files" mkdir -m "$FILES_MODE" "$MOUNT/files"
+    [[ -d $MOUNT/state ]] || must "create $MOUNT/state" mkdir -m 700 "$MOUNT/state"
+    # After a rollback, and in a clone, locks would refer to other data than their holders saw.
+    if [[ ! -f $MOUNT/state/history || $(<"$MOUNT/state/history") != "$HISTORY" ]]; then
+        rm -rf "$MOUNT/state/nfs"
+        mkdir "$MOUNT/state/nfs"
+        printf '%s\n' "$HISTORY" >"$MOUNT/state/history"
+        sync "$MOUNT/state/history"
+    fi
+}
+
+mount_reload() {
+    bind_units
+    mount_versions
+    grow_file_system
+}
+
+grow_file_system() {
+    case $(findmnt --noheadings --first-only --output FSTYPE --mountpoint "$MOUNT") in
+    ext[34]) must "grow the file system" resize2fs "$DEVICE" ;;
+    xfs) must "grow the file system" xfs_growfs -d "$MOUNT" ;;
+    btrfs) must "grow the file system" btrfs filesystem resize max "$MOUNT" ;;
+    esac
+}
+
+mount_stop() {
+    UNITS='' bind_units
+    SNAPSHOTS='' mount_versions
+    [[ $(mountpoint --fs-devno "$MOUNT" 2>/dev/null) == "$(mountpoint --devno "$DEVICE")" ]] ||
+        return 0
+    # A fenced volume's mount point must be free for the next attachment, whoever still uses it.
+    if [[ -e $SETTINGS/fenced ]]; then umount --lazy "$MOUNT"; else umount "$MOUNT"; fi
+    rmdir --ignore-fail-on-non-empty "$MOUNT"
+}
+
+# SNAPSHOTS holds words of the form NAME=DEVICE.
+mount_versions() {
+    local path each options
+    for path in "$VERSIONS"/*; do
+        [[ " $SNAPSHOTS" == *" ${path##*/}="* ]] || unmount_version "$path"
+    done
+    for each in $SNAPSHOTS; do
+        path=$VERSIONS/${each%%=*}
+        ! is_mounted "${each#*=}" "$path" || continue
+        mkdir -p "$path"
+        options=ro,norecovery,nosuid,nodev
+        [[ $(blkid --probe -o value -s TYPE "${each#*=}") != xfs ]] || options+=,nouuid
+        # A snapshot can be older than the file system. That must not keep the others away.
+        mount -o "$options" "${each#*=}" "$path" || rmdir "$path"
+    done
+    [[ -n $SNAPSHOTS || ! -d $VERSIONS ]] || rmdir "$VERSIONS"
+}
+
+# A client that reads a deleted snapshot loses its connection, and connects again.
+unmount_version() {
+    local group pid
+    if mountpoint -q "$1" && ! umount "$1"; then
+        group=$(systemctl show --value --property=ControlGroup "vastsky-smb@$ID.service")
+        for pid in $([[ -z $group ]] || cat "/sys/fs/cgroup$group/cgroup.procs"); do
+            if find "/proc/$pid/fd" "/proc/$pid/cwd" -lname "$1/*" 2>/dev/null | grep . >/dev/null; then
+                kill "$pid" || true
+            fi
+        done
+        umount --lazy "$1"
+    fi
+    rmdir "$1"
+}
+
+# Makes the user's units depend on this volume, and start in the order of UNITS.
+bind_units() {
+    local path unit previous='' text changed=''
+    for path in /run/systemd/system/*.d/"$DROP_IN"; do
+        unit=${path#/run/systemd/system/}
+        [[ " $UNITS " != *" ${unit%.d/*} "* ]] || continue
+        rm "$path"
+        rmdir --ignore-fail-on-non-empty "${path%/*}"
+        changed=yes
+    done
+    for unit in $UNITS; do
+        path=/run/systemd/system/$unit.d/$DROP_IN
+        text=$(drop_in "$previous")
+        previous=$unit
+        [[ ! -f $path || $(<"$path") != "$text" ]] || continue
+        mkdir -p "${path%/*}"
+        printf '%s\n' "$text" >"$path"
+        changed=yes
+    done
+    [[ -z $changed ]] || systemctl daemon-reload
+}
+
+drop_in() {
+    local needs="vastsky-mount@$ID.service${ADDRESS:+ vastsky-net@$ID.service}"
+    printf '%s\n' "[Unit]" "BindsTo=$needs" "After=$needs $1" "Before=vastsky-address@$ID.service" \
+        "AssertPathExists=!$SETTINGS/fenced" "[Service]" "ReadWritePaths=$MOUNT" \
+        "Environment=VASTSKY_MOUNT=$MOUNT VASTSKY_ADDRESS=${ADDRESS%/*}" \
+        ${ADDRESS:+"NetworkNamespacePath=/run/netns/$NAMESPACE"}
+}
+
+# --- network namespace and address --------------------------------------------------------------
+
+# Sets INTERFACE, and HOST_ADDRESS to the host's own address there.
+find_interface() {
+    local own
+    while read -r _ INTERFACE _ own _; do
+        HOST_ADDRESS=${own%/*}
+        [[ ${own#*/} != "${ADDRESS#*/}" || $own == "$ADDRESS" ]] || return 0
+    done < <(ip -oneline address show to "$NETWORK")
+    fail "this host has no interface in the network of $ADDRESS; choose an address in a network" \
+        "that all heads of the volume share"
+}
+
+# in_namespace WHAT: runs the ip(8) commands on standard input.
+in_namespace() { must "$1" ip -netns "$NAMESPACE" -batch -; }
+
+net_start() {
+    find_interface
+    net_stop
+    must "create the network namespace" ip netns add "$NAMESPACE"
+    must "create an ipvlan link on $INTERFACE" \
+        ip link add link "$INTERFACE" name service netns "$NAMESPACE" type ipvlan mode l2
+    # ipvlan passes no packets between its links and their parent, so the head needs a path of its own.
+    must "create a veth pair" ip link add "$HOST_LINK" address "$HOST_MAC" type veth \
+        peer name host address "$SERVICE_MAC" netns "$NAMESPACE"
+    nsenter "--net=/run/netns/$NAMESPACE" bash "$0" net_settings
+    in_namespace "add the address" <<END
+link set lo up
+link set host addrgenmode none
+address add $ADDRESS dev service $([[ $ADDRESS != *:* ]] || echo nodad)
+END
+}
+
+# Announce the address whenever the link comes up, keep it while the link is down, and let servers
+# bind to it meanwhile.
+net_settings() {
+    local setting
+    for setting in ipv4/conf/service/arp_notify=1 ipv6/conf/service/{ndisc_notify=1,accept_dad=0} \
+        ipv6/conf/service/{keep_addr_on_down=1,autoconf=0} ipv6/ip_nonlocal_bind=1; do
+        [[ ! -e /proc/sys/net/${setting%=*} ]] || echo "${setting#*=}" >"/proc/sys/net/${setting%=*}"
+    done
+}
+
+# Closed sockets keep a namespace alive for minutes, and with it the address.
+net_stop() {
+    [[ -e /run/netns/$NAMESPACE ]] || return 0
+    ip -netns "$NAMESPACE" -force -batch - <<<$'link delete service\nlink delete host' 2>/dev/null ||
+        true
+    ip netns delete "$NAMESPACE"
+}
+
+# `announced` exists while clients may reach the address. vastskyd relies on it when it is fenced.
+address_start() {
+    find_interface
+    printf '%s\n' "$INTERFACE" >"$SETTINGS/announced"
+    if [[ -z $MOUNT ]]; then
+        must "add the address" ip address replace "$ADDRESS" dev "$INTERFACE"
+        # Without arping the neighbours notice the move within half a minute.
+        ! command -v arping >/dev/null || arping -q -U -c 2 -I "$INTERFACE" "${ADDRESS%/*}" || true
+        return
+    fi
+    local gateway=${GATEWAY:-$(host_gateway)}
+    in_namespace "set the link up" <<END
+link set host up
+neighbour replace $HOST_ADDRESS lladdr $HOST_MAC dev host
+link set service up
+${gateway:+route replace default via $gateway dev service}
+END
+    must "add the head's route" ip -batch - <<END
+link set $HOST_LINK up
+neighbour replace ${ADDRESS%/*} lladdr $SERVICE_MAC dev $HOST_LINK
+route replace ${ADDRESS%/*} dev $HOST_LINK src $HOST_ADDRESS
+END
+    in_namespace "add the route to the head" <<<"route replace $HOST_ADDRESS dev host"
+}
+
+host_gateway() {
+    local family=-4 word gateway
+    [[ $ADDRESS != *:* ]] || family=-6
+    while read -r _ word gateway _; do
+        [[ $word == via ]] || continue
+        # The interface may also be in other networks.
+        if [[ $gateway == fe80:* || -n $(ip "$family" route show match "$gateway" root "$NETWORK") ]]; then
+            echo "$gateway"
+            return
+        fi
+    done < <(ip "$family" -oneline route show default dev "$INTERFACE")
+}
+
+address_stop() {
+    [[ -e $SETTINGS/announced ]] || return 0
+    if [[ -z $MOUNT ]]; then
+        local interface
+        while read -r _ interface _; do
+            must "remove the address" ip address delete "$ADDRESS" dev "$interface"
+        done < <(ip -oneline address show to "${ADDRESS%/*}")
+    elif [[ -e /run/netns/$NAMESPACE ]]; then
+        in_namespace "set the link down" <<<$'link set service down\nlink set host down'
+        must "remove the head's route" ip link set "$HOST_LINK" down
+    fi
+    rm "$SETTINGS/announced"
+}
+
+# --- NFS ----------------------------------------------------------------------------------------
+
+# Runs in the unit's own mount namespace. It uses the files of nfsd(7) because rpc.nfsd would also
+# set the grace time of the host's lock manager.
+nfs_run() {
+    local nfsd=/proc/fs/nfsd pipes=/var/lib/nfs/rpc_pipefs
+    mkdir "$pipes"
+    : >/var/lib/nfs/etab
+    must "mount the nfsd file system" mount -t nfsd nfsd "$nfsd"
+    must "mount rpc_pipefs" mount -t rpc_pipefs sunrpc "$pipes"
+    trap "echo 0 >$nfsd/threads" EXIT
+    trap 'exit 0' TERM
+    nfsdcld --foreground --pipefsdir "$pipes" --storagedir "$MOUNT/state/nfs" &
+    local tracker=$!
+    must "export the files" exportfs -r
+    rpc.mountd --foreground --no-nfs-version 3 &
+    # nfsd waits only a second for nfsdcld, and then cannot end the grace period early
+    # (nfs4recover.c, nfsd4_cld_tracking_init).
+    until grep -qs '^inotify' "/proc/$tracker/fdinfo/"* </dev/null; do
+        kill -0 "$tracker" 2>/dev/null || fail "nfsdcld did not start"
+        sleep 0.05
+    done
+    echo "-3 +4 -4.0 +4.1 +4.2" >"$nfsd/versions"
+    echo 20 >"$nfsd/nfsv4leasetime"
+    echo 90 >"$nfsd/nfsv4gracetime"
+    echo "tcp 2049" >"$nfsd/portlist"
+    # Clients reclaim locks only from a server with the same scope, which is the host name.
+    must "start nfsd" unshare --uts bash -c \
+        "echo $NAMESPACE >/proc/sys/kernel/hostname && echo 16 >$nfsd/threads"
+    systemd-notify --ready
+    wait -n || true
+    fail "nfsdcld or rpc.mountd has stopped"
+}
+
+case ${1:-} in
+mount_start | mount_reload | mount_stop | net_start | net_settings | net_stop) "$1" ;;
+address_start | address_stop | nfs_run) "$1" ;;
+*) fail "unknown step '${1:-}'" ;;
+esac
