@@ -62,21 +62,6 @@ class HostAddresses:
         return ()
 
 
-def interface_in_network(address: str) -> str:
-    """Returns the interface that has another address in the network of `address`, which includes a
-    prefix length; empty if there is none.
-    """
-    wanted = ipaddress.ip_interface(address)
-    with _pyroute2().IPRoute() as rtnetlink:
-        for found in rtnetlink.get_addr():
-            text = found.get_attr("IFA_LOCAL") or found.get_attr("IFA_ADDRESS")
-            own = ipaddress.ip_interface(f"{text}/{found['prefixlen']}")
-            if own.network == wanted.network and own.ip != wanted.ip:
-                (link,) = rtnetlink.get_links(found["index"])
-                return str(link.get_attr("IFLA_IFNAME"))
-    return ""
-
-
 def _pyroute2() -> Any:
     import pyroute2  # noqa: PLC0415  # slow to import, and rarely needed
 

@@ -12,6 +12,8 @@ from vastskyd.node.kernel_events import KernelEvents
 from vastskyd.node.transports import HostInitiator
 from vastskyd.ports.transport import Initiator
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
+from vastskyd.transports.served.systemd import Systemd
+from vastskyd.transports.served.target import ServedVolumes
 
 _NOBODY = NodeId("")
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -26,7 +28,7 @@ class HostKernel:
         self._pools = LinuxThinPools(self._dm)
         self._md = LinuxMd(calls)
         self._initiator = HostInitiator(calls, tls_dir, node)
-        self._volume_target = IscsiVolumes(calls)
+        self._volume_target = ServedVolumes(IscsiVolumes(calls), Systemd())
         self._statistics = LinuxBlockStatistics(calls)
         self._events = KernelEvents(self._initiator)
 
@@ -47,7 +49,7 @@ class HostKernel:
         return self._initiator
 
     @property
-    def volume_target(self) -> IscsiVolumes:
+    def volume_target(self) -> ServedVolumes:
         return self._volume_target
 
     @property

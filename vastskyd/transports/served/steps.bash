@@ -30,20 +30,20 @@ must() {
 
 # --- mount --------------------------------------------------------------------------------------
 
-is_mounted() {
-    local number
-    number=$(mountpoint --fs-devno "$2" 2>/dev/null) || return 1
-    [[ $number == "$(mountpoint --devno "$1")" ]] || fail "another device is mounted at $2"
-}
+# Unlike mountpoint(1), this does not access the file system, which may have failed.
+is_mounted() { findmnt --nocanonicalize --mountpoint "$1" >/dev/null; }
 
+# `mounted` exists while the mount point is ours.
 mount_start() {
-    if ! is_mounted "$DEVICE" "$MOUNT"; then
+    if ! is_mounted "$MOUNT"; then
         prepare_file_system
         mkdir -p "$MOUNT"
+        : >"$SETTINGS/mounted"
         must "mount the file system" mount -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
     fi
+    [[ -e $SETTINGS/mounted ]] || fail "another file system is mounted at $MOUNT"
     [[ -z $OWNER ]] || set_owner
-    [[ -z $SHARE ]] || prepare_share
+    [[ -z $SMB_GROUP ]] || prepare_share
     bind_units
 }
 
@@ -84,7 +84,11 @@ prepare_share() {
     for directory in files state state/nfs state/history; do
         [[ ! -L $MOUNT/$directory ]] || fail "$MOUNT/$directory is a symbolic link"
     done
-    [[ -d $MOUNT/files ]] || must "create $MOUNT/files" mkdir -m "$FILES_MODE" "$MOUNT/files"
+    # SMB users must pass through the top directory; the head's own users must not.
+    if [[ $(stat -c %u:%g:%a "$MOUNT") != "0:$SMB_GROUP:710" ]]; then
+        must "restrict $MOUNT" install -d -o 0 -g "$SMB_GROUP" -m 710 "$MOUNT"
+    fi
+    [[ -d $MOUNT/files ]] || must "create $MOUNT/files" mkdir -m 777 "$MOUNT/files"
     [[ -d $MOUNT/state ]] || must "create $MOUNT/state" mkdir -m 700 "$MOUNT/state"
     # After a rollback, and in a clone, locks would refer to other data than their holders saw.
     if [[ ! -f $MOUNT/state/history || $(<"$MOUNT/state/history") != "$HISTORY" ]]; then
@@ -110,13 +114,17 @@ grow_file_system() {
 }
 
 mount_stop() {
-    UNITS='' bind_units
+    [[ -e $SETTINGS/mounted ]] || return 0
     SNAPSHOTS='' mount_versions
-    [[ $(mountpoint --fs-devno "$MOUNT" 2>/dev/null) == "$(mountpoint --devno "$DEVICE")" ]] ||
-        return 0
-    # A fenced volume's mount point must be free for the next attachment, whoever still uses it.
-    if [[ -e $SETTINGS/fenced ]]; then umount --lazy "$MOUNT"; else umount "$MOUNT"; fi
-    rmdir --ignore-fail-on-non-empty "$MOUNT"
+    if is_mounted "$MOUNT"; then
+        # A fenced volume's mount point must be free for the next attachment, whoever still uses it.
+        local lazy=()
+        [[ ! -e $SETTINGS/fenced ]] || lazy=(--lazy)
+        must "unmount $MOUNT" umount --no-canonicalize "${lazy[@]}" "$MOUNT"
+    fi
+    UNITS='' bind_units
+    rmdir "$MOUNT" || true
+    rm "$SETTINGS/mounted"
 }
 
 # SNAPSHOTS holds words of the form NAME=DEVICE.
@@ -127,7 +135,7 @@ mount_versions() {
     done
     for each in $SNAPSHOTS; do
         path=$VERSIONS/${each%%=*}
-        ! is_mounted "${each#*=}" "$path" || continue
+        ! is_mounted "$path" || continue
         mkdir -p "$path"
         options=ro,norecovery,nosuid,nodev
         [[ $(blkid --probe -o value -s TYPE "${each#*=}") != xfs ]] || options+=,nouuid
@@ -140,7 +148,7 @@ mount_versions() {
 # A client that reads a deleted snapshot loses its connection, and connects again.
 unmount_version() {
     local group pid
-    if mountpoint -q "$1" && ! umount "$1"; then
+    if is_mounted "$1" && ! umount "$1"; then
         group=$(systemctl show --value --property=ControlGroup "vastsky-smb@$ID.service")
         for pid in $([[ -z $group ]] || cat "/sys/fs/cgroup$group/cgroup.procs"); do
             if find "/proc/$pid/fd" "/proc/$pid/cwd" -lname "$1/*" 2>/dev/null | grep . >/dev/null; then

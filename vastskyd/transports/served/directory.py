@@ -1,0 +1,78 @@
+"""Keeps a served volume's settings in /run, where its units and the next vastskyd read them."""
+
+import shutil
+from collections.abc import Mapping
+from importlib import resources
+from pathlib import Path
+
+import msgspec
+
+from vastskyd.model.errors import DeviceError
+from vastskyd.ports.volume_target import ServedVolume
+
+ROOT = Path("/run/vastsky/served")
+_PROBLEM_MAX_CHARACTERS = 600
+
+
+class Applied(msgspec.Struct, frozen=True):
+    """The settings with which a volume's units run."""
+
+    volume: ServedVolume
+    complete: bool
+    """Whether all units have started or reloaded with them."""
+
+
+class SettingsDirectory:
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    def applied(self) -> Applied | None:
+        try:
+            return msgspec.json.decode((self.path / "applied.json").read_bytes(), type=Applied)
+        except FileNotFoundError:
+            return None
+
+    def save(self, applied: Applied, files: Mapping[str, str]) -> None:
+        try:
+            self.path.mkdir(parents=True, exist_ok=True)
+            if not self.has("steps"):
+                steps = resources.files(__package__).joinpath("steps.bash")
+                self._replace("steps", steps.read_bytes())
+            for name, text in files.items():
+                if name == "exports":  # the NFS unit has this inode mounted
+                    (self.path / name).write_text(text, encoding="ascii")
+                else:
+                    self._replace(name, text.encode())
+            self._replace("applied.json", msgspec.json.encode(applied))
+        except OSError as error:
+            raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error
+
+    def _replace(self, name: str, content: bytes) -> None:
+        temporary = self.path / f"{name}.new"
+        temporary.write_bytes(content)
+        temporary.replace(self.path / name)
+
+    def has(self, marker: str) -> bool:
+        """Returns whether a file exists, such as `mounted` or `announced` of steps.bash."""
+        return (self.path / marker).exists()
+
+    def mark_fenced(self) -> None:
+        """Keeps the address and the servers from starting until the directory is removed."""
+        (self.path / "fenced").touch()
+
+    def problem(self) -> str:
+        """Returns the reason that the last failed step gave."""
+        try:
+            text = (self.path / "problem").read_text(encoding="utf-8", errors="replace")
+        except FileNotFoundError:
+            return ""
+        return " ".join(text.split())[:_PROBLEM_MAX_CHARACTERS]
+
+    def clear_problem(self) -> None:
+        (self.path / "problem").unlink(missing_ok=True)
+
+    def remove(self) -> None:
+        # First the markers: without applied.json, nothing would remove a leftover `fenced`.
+        for name in ("fenced", "applied.json"):
+            (self.path / name).unlink(missing_ok=True)
+        shutil.rmtree(self.path, ignore_errors=True)

@@ -1,0 +1,107 @@
+"""Derives a served volume's units and settings files, and what a change of settings restarts."""
+
+import ipaddress
+import re
+from typing import Final
+
+from vastskyd.model.cluster.serving import MOUNT_ROOT, Mount
+from vastskyd.model.errors import InvalidError
+from vastskyd.model.ids import VolumeId
+from vastskyd.ports.volume_target import ServedVolume
+from vastskyd.transports.served import nfs, smb
+
+# Bash and systemd read these characters literally between single quotes, and unit files and
+# unquoted shell words give them no meaning.
+_PLAIN: Final = re.compile(r"[\w@/:.,=+ -]*", re.ASCII)
+
+
+def unit(step: str, volume: VolumeId) -> str:
+    return f"vastsky-{step}@{volume}.service"
+
+
+def foundations(volume: ServedVolume) -> tuple[str, ...]:
+    """Returns the units that the services need."""
+    if volume.serving.mount is None:
+        return ()
+    steps = ("mount", "net") if volume.serving.address else ("mount",)
+    return tuple(unit(step, volume.volume) for step in steps)
+
+
+def file_servers(volume: ServedVolume) -> tuple[str, ...]:
+    share = volume.serving.share
+    if share is None or not volume.serving.address:
+        return ()
+    steps = {"nfs": bool(share.nfs), "smb": share.smb}
+    return tuple(unit(step, volume.volume) for step, wanted in steps.items() if wanted)
+
+
+def servers(volume: ServedVolume) -> tuple[str, ...]:
+    """Returns the units that answer clients."""
+    return (*file_servers(volume), *volume.serving.units)
+
+
+def tickler(volume: ServedVolume) -> tuple[str, ...]:
+    in_namespace = volume.serving.mount is not None and volume.serving.address
+    return (unit("tickle", volume.volume),) if in_namespace else ()
+
+
+def address(volume: ServedVolume) -> tuple[str, ...]:
+    return (unit("address", volume.volume),) if volume.serving.address else ()
+
+
+def units(volume: ServedVolume) -> tuple[str, ...]:
+    """Returns all units, in the order in which they start."""
+    return (*foundations(volume), *servers(volume), *tickler(volume), *address(volume))
+
+
+def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
+    def identity(volume: ServedVolume) -> tuple[object, ...]:
+        owner = (volume.serving.mount or Mount()).owner
+        return volume.device, volume.name, volume.history, owner, volume.serving.share is None
+
+    return identity(old) != identity(new)
+
+
+def outdated_units(old: ServedVolume, new: ServedVolume) -> tuple[str, ...]:
+    """Returns the units to stop for a change that keeps the mount. The others are reloaded."""
+    if old.serving.address != new.serving.address:
+        return units(old)[1:]
+    rerouted = address(old) if old.serving.gateway != new.serving.gateway else ()
+    return (*(each for each in units(old) if each not in units(new)), *rerouted)
+
+
+def files(volume: ServedVolume, directory: str) -> dict[str, str]:
+    """Returns the contents of the settings files. Raises InvalidError for an unsafe value."""
+    variables = _variables(volume)
+    for name, value in variables.items():
+        if not _PLAIN.fullmatch(value):
+            raise InvalidError(f"{value!r} cannot be used as the {name.lower()} of a service")
+    found = {"environment": "".join(f"{name}='{value}'\n" for name, value in variables.items())}
+    if volume.serving.share is not None:
+        found |= {"exports": nfs.exports(volume), **smb.settings(volume, directory)}
+    return found
+
+
+def _variables(volume: ServedVolume) -> dict[str, str]:
+    """Returns the variables that steps.bash reads."""
+    serving = volume.serving
+    mount, is_share = serving.mount or Mount(), serving.share is not None
+    # A share's volume is new. Zeroing its inode tables would only allocate space in a thin pool.
+    create = "nodiscard,assume_storage_prezeroed=1" if is_share else "nodiscard"
+    return {
+        "NAME": volume.name,
+        "DEVICE": volume.device,
+        "MOUNT": "" if serving.mount is None else f"{MOUNT_ROOT}/{volume.name}",
+        # Samba does not sync a directory after it has created or renamed a file.
+        "MOUNT_OPTIONS": "nosuid,nodev,dirsync" if is_share else "nosuid,nodev",
+        "CREATE_OPTIONS": create if mount.create else "",
+        "OWNER": mount.owner,
+        "SMB_GROUP": str(smb.GROUP_ID) if is_share else "",
+        "HISTORY": volume.history,
+        "VERSIONS": f"{MOUNT_ROOT}/.versions/{volume.volume}",
+        "SNAPSHOTS": " ".join(f"{each.name}={each.device}" for each in volume.versions),
+        "UNITS": " ".join(serving.units),
+        "ADDRESS": serving.address,
+        "NETWORK": serving.address and str(ipaddress.ip_interface(serving.address).network),
+        "GATEWAY": serving.gateway,
+    }

@@ -1,0 +1,70 @@
+"""Starts, stops and inspects units with systemctl."""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from vastskyd.kernel import subprocesses
+
+# systemd continues a job that takes longer, such as a file system check. The next attempt waits
+# for the same job.
+_JOB_TIMEOUT_S = 900.0
+_QUERY_TIMEOUT_S = 60.0
+_PROPERTIES = "LoadState,ActiveState,SubState,Result,Type,MainPID,InactiveEnterTimestampMonotonic"
+
+
+class UnitState(msgspec.Struct, frozen=True):
+    """Both `running` and `failure` are false while a unit starts, and after it was stopped."""
+
+    running: bool = False
+    failure: str = ""
+    pid: int = 0
+
+
+class Systemd:
+    async def job(self, verb: str, units: Sequence[str]) -> None:
+        """Starts, reloads or stops the units and waits. Raises DeviceError if one fails."""
+        if units:
+            ok = (0, 5) if verb == "stop" else (0,)  # 5: no such unit
+            await subprocesses.run(("systemctl", verb, "--", *units), _JOB_TIMEOUT_S, ok=ok)
+
+    async def kill(self, units: Sequence[str]) -> None:
+        """Kills the units' processes so that they are not restarted, without waiting for them."""
+        if units:
+            for words in (("stop", "--no-block"), ("kill", "--signal=KILL")):
+                command = ("systemctl", *words, "--", *units)
+                await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 1, 5))  # 1: no process
+
+    async def forget_failures(self, pattern: str) -> None:
+        await subprocesses.run(("systemctl", "reset-failed", "--", pattern), _QUERY_TIMEOUT_S)
+
+    async def run(self, command: Sequence[str]) -> None:
+        """Runs a command outside vastskyd's sandbox."""
+        await subprocesses.run((*subprocesses.BY_SYSTEMD, "--", *command), _QUERY_TIMEOUT_S)
+
+    async def states(self, units: Sequence[str]) -> dict[str, UnitState]:
+        if not units:
+            return {}
+        command = ("systemctl", "show", f"--property={_PROPERTIES}", "--", *units)
+        outcome = await subprocesses.run(command, _QUERY_TIMEOUT_S)
+        return dict(zip(units, map(unit_state, outcome.output.split("\n\n")), strict=False))
+
+
+def unit_state(shown: str) -> UnitState:
+    """Interprets one unit's output of `systemctl show`.
+
+    >>> unit_state("LoadState=loaded\\nActiveState=activating\\nSubState=auto-restart\\nResult=signal")
+    UnitState(running=False, failure='is restarting (signal)', pid=0)
+    """
+    values = dict(line.partition("=")[::2] for line in shown.splitlines())
+    state, result = values.get("ActiveState"), values.get("Result")
+    if state in ("active", "reloading"):
+        return UnitState(running=True, pid=int(values.get("MainPID", 0)))
+    if (load := values.get("LoadState")) != "loaded":
+        return UnitState(failure="does not exist" if load == "not-found" else f"is {load}")
+    if state == "failed":
+        return UnitState(failure=f"has failed ({result})")
+    if values.get("SubState", "").startswith("auto-restart"):
+        return UnitState(failure=f"is restarting ({result})")
+    has_run = values.get("InactiveEnterTimestampMonotonic", "0") != "0"
+    return UnitState(running=state == "inactive" and values.get("Type") == "oneshot" and has_run)

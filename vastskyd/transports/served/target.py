@@ -1,0 +1,200 @@
+"""Runs the steps of this head's served volumes as systemd units. Implements ports.volume_target.
+
+An iSCSI target's address is in the host's network namespace, so that the host's firewall and routes
+apply to it. The services of a mounted volume get a namespace of their own.
+"""
+
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from vastskyd.model.errors import BusyError, DeviceError
+from vastskyd.model.ids import VolumeId
+from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
+from vastskyd.transports.iscsi.volume_target import IscsiVolumes
+from vastskyd.transports.served import clients, plan
+from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
+from vastskyd.transports.served.systemd import Systemd
+
+_SERVERS = {
+    "nfs": (("exportfs", "rpc.mountd", "nfsdcld"), "nfs-kernel-server", "nfs-utils"),
+    "smb": (("smbd",), "samba", "samba"),
+}
+
+
+class ServedVolumes:
+    def __init__(self, iscsi: IscsiVolumes, systemd: Systemd, root: Path = ROOT) -> None:
+        self._iscsi = iscsi
+        self._systemd = systemd
+        self._root = root
+
+    def _directory(self, volume: VolumeId) -> SettingsDirectory:
+        return SettingsDirectory(self._root / volume)
+
+    async def served(self) -> tuple[ServedVolume, ...]:
+        found = {each.volume: each for each in await self._iscsi.served()}
+        for path in sorted(self._root.glob("*")):
+            directory = SettingsDirectory(path)
+            if (applied := directory.applied()) is None:
+                continue
+            volume = applied.volume
+            lacks_target = volume.serving.mount is None and volume.volume not in found
+            if directory.has("fenced") or lacks_target:
+                found[volume.volume] = msgspec.structs.replace(volume, device="")
+            elif volume.serving.mount is not None:
+                size_bytes = volume.size_bytes if applied.complete else 0
+                found[volume.volume] = msgspec.structs.replace(volume, size_bytes=size_bytes)
+        return tuple(found.values())
+
+    async def status(self, volume: VolumeId) -> ServiceStatus:
+        directory = self._directory(volume)
+        if (applied := directory.applied()) is None or directory.has("fenced"):
+            return ServiceStatus()
+        states = await self._systemd.states(plan.units(applied.volume))
+        mount = states.get(plan.unit("mount", volume))
+        mounted = mount is not None and mount.running and directory.has("mounted")
+        reachable = directory.has("announced") or not applied.volume.serving.address
+        failed = [
+            f"{name} {state.failure}; `journalctl -u {name}` has its log"
+            for name, state in states.items()
+            if state.failure
+        ]
+        return ServiceStatus(
+            mounted=mounted,
+            ready=all(state.running for state in states.values())
+            and reachable
+            and (mounted or mount is None),
+            problem=(directory.problem() or failed[0]) if failed else "",
+        )
+
+    async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
+        applied = self._directory(volume).applied()
+        if applied is None or applied.volume.serving.mount is None:
+            return await self._iscsi.initiators(volume)
+        # vastskyd may not enter the namespace, but can read the sockets of a process in it.
+        states = await self._systemd.states(plan.tickler(applied.volume))
+        return next((clients.of_process(each.pid) for each in states.values() if each.pid), ())
+
+    async def missing_packages(self) -> dict[str, str]:
+        is_debian = Path("/etc/debian_version").exists()
+        return {
+            server: deb if is_debian else rpm
+            for server, (programs, deb, rpm) in _SERVERS.items()
+            if not all(Path("/usr/sbin", each).exists() for each in programs)
+        }
+
+    async def serve(self, volume: ServedVolume) -> None:
+        directory = self._directory(volume.volume)
+        if directory.has("fenced"):
+            raise DeviceError("this head was fenced while it served the volume")
+        files = plan.files(volume, str(directory.path))
+        old = await self._stop_outdated(directory.applied(), volume)
+        directory.clear_problem()
+        directory.save(Applied(volume, complete=False), files)
+        try:
+            if volume.serving.mount is None:
+                await self._start_iscsi(volume)
+            else:
+                await self._start_mounted(old, volume)
+        except DeviceError as error:
+            reason = directory.problem() or (await self.status(volume.volume)).problem
+            raise DeviceError(reason or error.message, hint=error.hint) from error
+        directory.save(Applied(volume, complete=True), {})
+
+    async def _stop_outdated(self, old: Applied | None, new: ServedVolume) -> Applied | None:
+        """Returns the settings of the units that still run."""
+        if old is not None and plan.needs_remount(old.volume, new):
+            await self.stop(old.volume)
+            old = None
+        if old is not None:
+            await self._systemd.job("stop", plan.outdated_units(old.volume, new))
+        # A user's unit that already runs is not in the namespace, and does not use the volume.
+        bound = () if old is None else old.volume.serving.units
+        await self._systemd.job("stop", [each for each in new.serving.units if each not in bound])
+        return old
+
+    async def _start_iscsi(self, volume: ServedVolume) -> None:
+        if all(each.volume != volume.volume for each in await self._iscsi.served()):
+            await self._iscsi.serve(volume)
+        await self._systemd.job("start", plan.address(volume))
+
+    async def _start_mounted(self, old: Applied | None, volume: ServedVolume) -> None:
+        job, mount = self._systemd.job, plan.foundations(volume)[:1]
+        await job("start", plan.foundations(volume))
+        if old is not None and (not old.complete or old.volume.serving != volume.serving):
+            if old.volume.serving.units or volume.serving.units:
+                await job("reload", mount)  # rewrites their drop-ins
+            states = await self._systemd.states(plan.file_servers(volume))
+            await job("reload", [name for name, state in states.items() if state.running])
+        failure = await self._start_servers(volume)
+        await job("start", plan.address(volume))
+        # Last, so that clients do not wait for growth and for the mounts of snapshots.
+        await job("reload", mount)
+        if failure is not None:
+            raise failure
+
+    async def _start_servers(self, volume: ServedVolume) -> DeviceError | None:
+        """Returns the failure of a server if the others can still answer their clients."""
+        try:
+            await self._systemd.job("start", (*plan.servers(volume), *plan.tickler(volume)))
+        except DeviceError as error:
+            states = await self._systemd.states(plan.servers(volume))
+            if not any(state.running and state.pid for state in states.values()):
+                raise
+            return error
+        return None
+
+    async def withdraw_address(self, volume: VolumeId) -> None:
+        directory = self._directory(volume)
+        applied = directory.applied()
+        if applied is None or not applied.volume.serving.address:
+            return
+        # This also cancels a start that is still in progress.
+        await self._systemd.job("stop", plan.address(applied.volume))
+        if directory.has("announced"):  # systemd does not repeat a failed stop, nor report it
+            await self._systemd.run(("/bin/bash", str(directory.path / "steps"), "address_stop"))
+
+    async def disconnect(self, volume: VolumeId) -> None:
+        directory = self._directory(volume)
+        applied = directory.applied()
+        if applied is not None:
+            directory.mark_fenced()
+        if applied is None or applied.volume.serving.mount is None:
+            await self._iscsi.disconnect(volume)
+        await self.withdraw_address(volume)
+        if applied is not None:
+            # Without an address, nothing else keeps them from answering.
+            await self._systemd.kill(applied.volume.serving.units)
+
+    async def stop(self, volume: ServedVolume) -> None:
+        directory = self._directory(volume.volume)
+        applied = directory.applied()
+        if applied is not None and applied.volume.serving.mount is not None:
+            await self._stop_mounted(applied.volume, directory)
+        else:
+            if applied is None and volume.serving.address:
+                self._adopt_address(volume, directory)
+            # The target first, so that initiators learn that their connections are closed.
+            await self._iscsi.stop(volume)
+            await self.withdraw_address(volume.volume)
+        if directory.has("steps"):
+            await self._systemd.forget_failures(plan.unit("*", volume.volume))
+            directory.remove()
+
+    def _adopt_address(self, volume: ServedVolume, directory: SettingsDirectory) -> None:
+        """Takes over an address that release 0.3.0 added without a unit."""
+        files = plan.files(volume, str(directory.path)) | {"announced": ""}
+        directory.save(Applied(volume, complete=False), files)
+
+    async def _stop_mounted(self, volume: ServedVolume, directory: SettingsDirectory) -> None:
+        await self.withdraw_address(volume.volume)
+        directory.clear_problem()
+        await self._systemd.job("stop", plan.units(volume))
+        if not directory.has("mounted"):
+            return
+        reason = directory.problem() or "the volume is still mounted"
+        # The next attempt must find an active unit, or systemd would do nothing.
+        with suppress(DeviceError):
+            await self._systemd.job("start", plan.foundations(volume)[:1])
+        raise BusyError(reason, hint="`fuser -vm` with the mount point lists the programs using it")
