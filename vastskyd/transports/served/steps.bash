@@ -308,7 +308,7 @@ nfs_run() {
     nfsdcld --foreground --pipefsdir "$pipes" --storagedir "$MOUNT/state/nfs" &
     local tracker=$!
     must "export the files" exportfs -r
-    rpc.mountd --foreground --no-nfs-version 3 &
+    rpc.mountd --foreground --no-nfs-version 2 --no-nfs-version 3 &
     # nfsd waits only a second for nfsdcld, and then cannot end the grace period early
     # (nfs4recover.c, nfsd4_cld_tracking_init).
     until grep -qs '^inotify' "/proc/$tracker/fdinfo/"* </dev/null; do
@@ -322,6 +322,7 @@ nfs_run() {
     # Clients reclaim locks only from a server with the same scope, which is the host name.
     must "start nfsd" unshare --uts bash -c \
         "echo $NAMESPACE >/proc/sys/kernel/hostname && echo 16 >$nfsd/threads"
+    rm -f "$SETTINGS/problem"
     systemd-notify --ready
     wait -n || true
     fail "nfsdcld or rpc.mountd has stopped"

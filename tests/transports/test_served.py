@@ -1,0 +1,265 @@
+"""The order in which a served volume's units start and stop, with a recording systemd."""
+
+import asyncio
+import subprocess
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from vastskyd.model.cluster.serving import Mount, NfsNetwork, Serving, Share
+from vastskyd.model.errors import BusyError, DeviceError, InvalidError
+from vastskyd.ports.volume_target import PreviousVersion, ServedVolume
+from vastskyd.transports.served import clients, plan
+from vastskyd.transports.served.systemd import UnitState, unit_state
+from vastskyd.transports.served.target import ServedVolumes
+
+ID = "0123456789abcdef01234567"
+BOTH = Share(nfs=(NfsNetwork(network="192.0.2.0/24"),), smb=True)
+SERVING = Serving(initiators=(), user="", secret="", address="192.0.2.10/24", mount=Mount())
+SHARE = ServedVolume(ID, "/dev/dm-3", replace(SERVING, share=BOTH), "docs", 1 << 30, "first")
+SERVICE = replace(SHARE, serving=replace(SERVING, units=("db.service",)))
+ISCSI = ServedVolume(ID, "/dev/dm-3", replace(SERVING, initiators=("iqn.x",), mount=None))
+MARKERS = {"mount": "mounted", "address": "announced"}
+
+
+def short(unit):
+    return unit.removeprefix("vastsky-").removesuffix(".service").removesuffix(f"@{ID}")
+
+
+class Host:
+    """systemd and the iSCSI target. Units maintain their markers as steps.bash does."""
+
+    def __init__(self, root):
+        self.root, self.directory = root, root / ID
+        self.running, self.failing, self.stuck, self.targets = set(), set(), set(), {}
+        self.log = []
+
+    def do(self, method, *arguments):
+        """Each call is made by a new vastskyd."""
+        self.log = []
+        return asyncio.run(getattr(ServedVolumes(self, self, self.root), method)(*arguments))
+
+    async def job(self, verb, units):
+        names = [short(each) for each in units]
+        if verb == "start":
+            names = [each for each in names if each not in self.running]
+        if verb == "stop":
+            names = [each for each in names if each in self.running]
+        self.log += [f"{verb} {' '.join(names)}"] if names else []
+        for name in names:
+            marker = self.directory / MARKERS.get(name, "other")
+            if verb == "start" and name not in self.failing:
+                self.running.add(name)
+                marker.touch()
+            if verb == "stop":
+                self.running.remove(name)
+                if name not in self.stuck:
+                    marker.unlink(missing_ok=True)
+        if verb == "start" and self.failing.intersection(names):
+            raise DeviceError("systemctl failed")
+
+    async def states(self, units):
+        return {
+            unit: UnitState(True, pid=1)
+            if short(unit) in self.running
+            else UnitState(failure="has failed" if short(unit) in self.failing else "")
+            for unit in units
+        }
+
+    async def run(self, command):
+        self.log.append(command[-1])
+        if "address" in self.stuck:
+            raise DeviceError("the link stays up")
+        (self.directory / "announced").unlink()
+
+    async def kill(self, units):
+        self.log += [f"kill {short(each)}" for each in units]
+
+    async def forget_failures(self, pattern):
+        pass
+
+    async def served(self):
+        return tuple(self.targets.values())
+
+    async def serve(self, volume):
+        self.log.append("create target")
+        self.targets[volume.volume] = volume
+
+    async def disconnect(self, volume):
+        self.log.append("abort sessions")
+
+    async def stop(self, volume):
+        self.log.append("remove target")
+        self.targets.pop(volume.volume, None)
+
+
+@pytest.fixture
+def host(tmp_path):
+    return Host(tmp_path)
+
+
+def test_the_address_is_added_last_and_removed_first(host):
+    host.do("serve", SHARE)
+    assert host.log == ["start mount net", "start nfs smb tickle", "start address", "reload mount"]
+    assert host.do("served") == (SHARE,)
+    assert host.do("status", ID).ready
+    host.do("stop", SHARE)
+    assert host.log == ["stop address", "stop mount net nfs smb tickle"]
+    assert not host.directory.exists()
+
+
+@pytest.mark.parametrize(
+    ("changes", "stopped"),
+    [
+        ({"size_bytes": 2 << 30}, ""),
+        ({"versions": (PreviousVersion("20260101-000000", "/dev/dm-9"),)}, ""),
+        ({"serving": replace(SHARE.serving, mount=Mount(create=True))}, ""),
+        ({"serving": replace(SHARE.serving, share=replace(BOTH, smb=False))}, "smb"),
+        ({"serving": replace(SHARE.serving, gateway="192.0.2.1")}, "address"),
+        ({"serving": replace(SHARE.serving, address="192.0.2.9/24")}, "net nfs smb tickle address"),
+        ({"name": "other"}, "address mount net nfs smb tickle"),
+        ({"history": "second"}, "address mount net nfs smb tickle"),
+    ],
+)
+def test_a_change_stops_only_the_affected_units(host, changes, stopped):
+    host.do("serve", SHARE)
+    changed = replace(SHARE, **changes)
+    host.do("serve", changed)
+    assert " ".join(line[5:] for line in host.log if line.startswith("stop ")) == stopped
+    assert host.running == set(map(short, plan.units(changed)))
+    assert host.do("served") == (changed,)
+
+
+def test_a_changed_network_is_reloaded_through_the_same_file(host):
+    host.do("serve", SHARE)
+    with (host.directory / "exports").open() as mounted:
+        share = replace(BOTH, nfs=(NfsNetwork(network="192.0.2.128/25"),))
+        host.do("serve", replace(SHARE, serving=replace(SHARE.serving, share=share)))
+        assert "192.0.2.128/25" in mounted.read()
+    assert "reload nfs smb" in host.log
+
+
+def test_one_failed_server_does_not_keep_the_other_from_its_clients(host):
+    host.failing = {"smb"}
+    with pytest.raises(DeviceError, match=r"vastsky-smb@.* has failed"):
+        host.do("serve", SHARE)
+    assert {"nfs", "address"} <= host.running
+    assert not host.do("status", ID).ready
+    assert host.do("served") != (SHARE,)
+
+
+def test_no_address_is_added_without_a_server(host):
+    host.failing = {"db"}
+    with pytest.raises(DeviceError):
+        host.do("serve", SERVICE)
+    assert "address" not in host.running
+
+
+def test_a_fenced_volume_is_not_served_again_before_it_was_stopped(host):
+    host.do("serve", SERVICE)
+    host.do("disconnect", ID)
+    assert host.log == ["stop address", "kill db"]
+    with pytest.raises(DeviceError, match="fenced"):
+        host.do("serve", SERVICE)
+    (present,) = host.do("served")
+    assert present != SERVICE
+    host.do("stop", present)
+    host.do("serve", SERVICE)
+    assert host.do("status", ID).ready
+
+
+def test_disconnect_fails_for_as_long_as_the_link_is_up(host):
+    host.do("serve", SHARE)
+    host.stuck = {"address"}
+    for _ in range(2):
+        with pytest.raises(DeviceError):
+            host.do("disconnect", ID)
+    host.stuck = set()
+    host.do("disconnect", ID)
+    assert not (host.directory / "announced").exists()
+
+
+def test_a_withdrawn_address_returns_without_a_restart(host):
+    host.do("serve", SHARE)
+    host.do("withdraw_address", ID)
+    assert not host.do("status", ID).ready
+    host.do("serve", SHARE)
+    assert host.log == ["start address", "reload mount"]
+
+
+def test_a_busy_mount_is_reported_and_unmounted_later(host):
+    host.do("serve", SHARE)
+    host.stuck = {"mount"}
+    with pytest.raises(BusyError):
+        host.do("stop", SHARE)
+    host.stuck = set()
+    host.do("stop", SHARE)
+    assert host.do("served") == ()
+
+
+def test_iscsi_listens_before_its_address_is_added(host):
+    host.do("serve", ISCSI)
+    assert host.log == ["create target", "start address"]
+    assert host.do("served") == (ISCSI,)
+    host.do("disconnect", ID)
+    assert host.log == ["abort sessions", "stop address"]
+
+
+def test_an_address_of_an_earlier_release_is_removed(host):
+    host.targets[ID] = ISCSI
+    host.do("stop", ISCSI)
+    assert host.log == ["remove target", "address_stop"]
+    assert host.do("served") == ()
+
+
+@given(st.text(max_size=8), st.sampled_from(["name", "device", "history"]))
+def test_a_value_is_refused_or_stays_one_quoted_word(text, member):
+    try:
+        lines = plan.files(replace(SERVICE, **{member: text}), "/run/x")["environment"].splitlines()
+    except InvalidError:
+        return
+    assert len(lines) == len(plan.files(SERVICE, "/run/x")["environment"].splitlines())
+    assert all(line.count("'") == 2 and "\\" not in line for line in lines)
+
+
+def test_the_steps_use_only_variables_that_are_set(tmp_path):
+    """An unknown step fails only after the whole script and the environment were read."""
+    host = Host(tmp_path)
+    host.do("serve", SHARE)
+    done = subprocess.run(
+        ["bash", host.directory / "steps", "other"], capture_output=True, text=True, check=False
+    )
+    assert done.stderr == "unknown step 'other'\n"
+    script = Path(host.directory, "steps").read_text()
+    for line in (host.directory / "environment").read_text().splitlines():
+        assert line.partition("=")[0] in script
+
+
+@pytest.mark.parametrize(
+    ("shown", "expected"),
+    [
+        ("ActiveState=reloading MainPID=7", UnitState(True, pid=7)),
+        ("ActiveState=activating SubState=start", UnitState()),
+        ("ActiveState=failed Result=timeout", UnitState(failure="has failed (timeout)")),
+        ("ActiveState=inactive LoadState=not-found", UnitState(failure="does not exist")),
+        ("ActiveState=inactive LoadState=masked", UnitState(failure="is masked")),
+    ],
+)
+def test_unit_states(shown, expected):
+    assert unit_state(f"LoadState=loaded {shown}".replace(" ", "\n")) == expected
+
+
+def test_clients_are_the_peers_of_listening_ports():
+    mapped = "0000000000000000FFFF0000"
+    table = [
+        "0: 00000000:0801 00000000:0000 0A",
+        "1: 0A0200C0:0801 070200C0:03FF 01",
+        "2: 0A0200C0:0801 080200C0:03FF 06",  # closed
+        "3: 0A0200C0:9C40 090200C0:0050 01",  # outgoing
+        "4: 0100007F:0801 0100007F:9C41 01",  # within the namespace
+        f"5: {mapped}0A0200C0:0801 {mapped}050200C0:03FF 01",
+    ]
+    assert clients.clients(table) == ("192.0.2.5", "192.0.2.7")
