@@ -78,7 +78,7 @@ class Host:
     async def kill(self, units):
         self.log += [f"kill {short(each)}" for each in units]
 
-    async def forget_failures(self, pattern):
+    async def reset_failed(self, units):
         pass
 
     async def served(self):

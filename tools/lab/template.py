@@ -24,7 +24,8 @@ DEFAULT_MEMORY_MIB = 384
 
 MODULES = (
     "nbd dm-mod dm-multipath dm-round-robin dm-queue-length dm-mirror dm-thin-pool raid1 tls loop "
-    "iscsi_tcp target_core_mod iscsi_target_mod target_core_iblock configfs nvme_tcp nvmet_tcp"
+    "iscsi_tcp target_core_mod iscsi_target_mod target_core_iblock configfs nvme_tcp nvmet_tcp "
+    "nfsd ipvlan veth"
 )
 
 # QEMU's translated code is not saved, so running programs here would only fill the page cache.

@@ -4,7 +4,7 @@ import ipaddress
 import re
 from typing import Final
 
-from vastskyd.model.cluster.serving import MOUNT_ROOT, Mount
+from vastskyd.model.cluster.serving import MOUNT_ROOT, Mount, Share, mount_point
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume
@@ -77,9 +77,20 @@ def files(volume: ServedVolume, directory: str) -> dict[str, str]:
         if not _PLAIN.fullmatch(value):
             raise InvalidError(f"{value!r} cannot be used as the {name.lower()} of a service")
     found = {"environment": "".join(f"{name}='{value}'\n" for name, value in variables.items())}
-    if volume.serving.share is not None:
-        found |= {"exports": nfs.exports(volume), **smb.settings(volume, directory)}
+    share = volume.serving.share or Share()
+    if share.nfs:
+        found["exports"] = nfs.exports(volume)
+    if share.smb:
+        found |= smb.settings(volume, directory)
     return found
+
+
+def _mount_options(share: Share | None) -> str:
+    """Samba's `sync always` covers only plain writes: not creations, renames, truncations or
+    server-side copies. A remount can change `sync`, but not `dirsync`."""
+    if share is None:
+        return "nosuid,nodev"
+    return f"nosuid,nodev,dirsync,{'sync' if share.smb else 'async'}"
 
 
 def _variables(volume: ServedVolume) -> dict[str, str]:
@@ -91,9 +102,8 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
     return {
         "NAME": volume.name,
         "DEVICE": volume.device,
-        "MOUNT": "" if serving.mount is None else f"{MOUNT_ROOT}/{volume.name}",
-        # Samba does not sync a directory after it has created or renamed a file.
-        "MOUNT_OPTIONS": "nosuid,nodev,dirsync" if is_share else "nosuid,nodev",
+        "MOUNT": "" if serving.mount is None else mount_point(volume.name),
+        "MOUNT_OPTIONS": _mount_options(serving.share),
         "CREATE_OPTIONS": create if mount.create else "",
         "OWNER": mount.owner,
         "SMB_GROUP": str(smb.GROUP_ID) if is_share else "",

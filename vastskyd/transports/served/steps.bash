@@ -100,9 +100,17 @@ prepare_share() {
 }
 
 mount_reload() {
+    [[ -z $SMB_GROUP ]] || set_synchronous
     bind_units
     mount_versions
     grow_file_system
+}
+
+set_synchronous() {
+    local present=async
+    [[ ,$(findmnt --noheadings --output OPTIONS --mountpoint "$MOUNT"), != *,sync,* ]] || present=sync
+    [[ ,$MOUNT_OPTIONS, == *,$present,* ]] ||
+        must "change the mount options" mount -o "remount,$MOUNT_OPTIONS" "$MOUNT"
 }
 
 grow_file_system() {
@@ -172,7 +180,7 @@ bind_units() {
     done
     for unit in $UNITS; do
         path=/run/systemd/system/$unit.d/$DROP_IN
-        text=$(drop_in "$previous")
+        text=$(drop_in "$unit" "$previous")
         previous=$unit
         [[ ! -f $path || $(<"$path") != "$text" ]] || continue
         mkdir -p "${path%/*}"
@@ -182,12 +190,15 @@ bind_units() {
     [[ -z $changed ]] || systemctl daemon-reload
 }
 
+# drop_in UNIT PREVIOUS-UNIT
 drop_in() {
     local needs="vastsky-mount@$ID.service${ADDRESS:+ vastsky-net@$ID.service}"
-    printf '%s\n' "[Unit]" "BindsTo=$needs" "After=$needs $1" "Before=vastsky-address@$ID.service" \
+    printf '%s\n' "[Unit]" "BindsTo=$needs" "After=$needs $2" "Before=vastsky-address@$ID.service" \
         "AssertPathExists=!$SETTINGS/fenced" "[Service]" "ReadWritePaths=$MOUNT" \
         "Environment=VASTSKY_MOUNT=$MOUNT VASTSKY_ADDRESS=${ADDRESS%/*}" \
         ${ADDRESS:+"NetworkNamespacePath=/run/netns/$NAMESPACE"}
+    # Runs once per mount, not whenever vastskyd starts the units that are not active.
+    [[ $(systemctl show --value --property=Type "$1") != oneshot ]] || echo RemainAfterExit=yes
 }
 
 # --- network namespace and address --------------------------------------------------------------

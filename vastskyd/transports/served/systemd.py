@@ -10,7 +10,7 @@ from vastskyd.kernel import subprocesses
 # for the same job.
 _JOB_TIMEOUT_S = 900.0
 _QUERY_TIMEOUT_S = 60.0
-_PROPERTIES = "LoadState,ActiveState,SubState,Result,Type,MainPID,InactiveEnterTimestampMonotonic"
+_PROPERTIES = "LoadState,ActiveState,SubState,Result,MainPID"
 
 
 class UnitState(msgspec.Struct, frozen=True):
@@ -35,8 +35,11 @@ class Systemd:
                 command = ("systemctl", *words, "--", *units)
                 await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 1, 5))  # 1: no process
 
-    async def forget_failures(self, pattern: str) -> None:
-        await subprocesses.run(("systemctl", "reset-failed", "--", pattern), _QUERY_TIMEOUT_S)
+    async def reset_failed(self, units: Sequence[str]) -> None:
+        """Also resets the units' start limits."""
+        if units:
+            command = ("systemctl", "reset-failed", "--", *units)
+            await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 1))  # 1: not loaded
 
     async def run(self, command: Sequence[str]) -> None:
         """Runs a command outside vastskyd's sandbox."""
@@ -66,5 +69,4 @@ def unit_state(shown: str) -> UnitState:
         return UnitState(failure=f"has failed ({result})")
     if values.get("SubState", "").startswith("auto-restart"):
         return UnitState(failure=f"is restarting ({result})")
-    has_run = values.get("InactiveEnterTimestampMonotonic", "0") != "0"
-    return UnitState(running=state == "inactive" and values.get("Type") == "oneshot" and has_run)
+    return UnitState()

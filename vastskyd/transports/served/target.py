@@ -50,7 +50,7 @@ class ServedVolumes:
     async def status(self, volume: VolumeId) -> ServiceStatus:
         directory = self._directory(volume)
         if (applied := directory.applied()) is None or directory.has("fenced"):
-            return ServiceStatus()
+            return ServiceStatus(disconnected=applied is not None)
         states = await self._systemd.states(plan.units(applied.volume))
         mount = states.get(plan.unit("mount", volume))
         mounted = mount is not None and mount.running and directory.has("mounted")
@@ -123,10 +123,11 @@ class ServedVolumes:
         job, mount = self._systemd.job, plan.foundations(volume)[:1]
         await job("start", plan.foundations(volume))
         if old is not None and (not old.complete or old.volume.serving != volume.serving):
-            if old.volume.serving.units or volume.serving.units:
-                await job("reload", mount)  # rewrites their drop-ins
+            await job("reload", mount)  # for mount options and drop-ins
             states = await self._systemd.states(plan.file_servers(volume))
             await job("reload", [name for name, state in states.items() if state.running])
+        if old is not None:
+            await self._systemd.reset_failed(plan.units(volume))
         failure = await self._start_servers(volume)
         await job("start", plan.address(volume))
         # Last, so that clients do not wait for growth and for the mounts of snapshots.
@@ -179,7 +180,7 @@ class ServedVolumes:
             await self._iscsi.stop(volume)
             await self.withdraw_address(volume.volume)
         if directory.has("steps"):
-            await self._systemd.forget_failures(plan.unit("*", volume.volume))
+            await self._systemd.reset_failed([plan.unit("*", volume.volume)])
             directory.remove()
 
     def _adopt_address(self, volume: ServedVolume, directory: SettingsDirectory) -> None:
