@@ -243,6 +243,7 @@ def test_the_steps_use_only_variables_that_are_set(tmp_path):
     [
         ("ActiveState=reloading MainPID=7", UnitState(True, pid=7)),
         ("ActiveState=activating SubState=start", UnitState()),
+        ("SubState=auto-restart Result=signal", UnitState(failure="is restarting (signal)")),
         ("ActiveState=failed Result=timeout", UnitState(failure="has failed (timeout)")),
         ("ActiveState=inactive LoadState=not-found", UnitState(failure="does not exist")),
         ("ActiveState=inactive LoadState=masked", UnitState(failure="is masked")),

@@ -20,3 +20,10 @@ def test_export_servers_stop_after_the_volumes_that_use_them() -> None:
     )
     for first, second in pairwise(stops):
         assert second in listed(first, "After") or first in listed(second, "Before")
+
+
+def test_nothing_delays_the_stop_of_a_floating_address() -> None:
+    """A unit stops only after those ordered after it, which may wait for held I/O."""
+    address = "vastsky-address@%i.service"
+    assert not listed("vastsky-address@.service", "Before")
+    assert not [path for path in UNITS.iterdir() if address in listed(path.name, "After")]

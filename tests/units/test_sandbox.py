@@ -26,6 +26,10 @@ EXPOSURE_MOST = {
     "vastsky-backup@.service": 14,
     "vastsky-smb@.service": 29,
     "vastsky-tickle@.service": 21,
+    "vastsky-mount@.service": 47,
+    "vastsky-net@.service": 41,
+    "vastsky-nfs@.service": 49,
+    "vastsky-address@.service": 48,
     "vastsky-etcd.service": 12,
     "vastsky-file@.service": 35,
 }
@@ -57,8 +61,49 @@ DAEMON_OPEN = ANY_OPEN | {
     "ProtectKernelTunables",
     "ProtectProc",
 }
+# The steps of a served volume mount file systems or enter namespaces.
+STEP_OPEN = ANY_OPEN | {
+    "CapabilityBoundingSet_CAP_SYS_ADMIN",
+    *("PrivateMounts", "PrivateTmp", "PrivateUsers", "UMask"),
+    *("ProtectHostname", "ProtectProc"),
+    *(f"ProtectKernel{each}" for each in ("Logs", "Modules", "Tunables")),
+    *(f"SystemCallFilter_{each}" for each in ("mount", "privileged", "resources")),
+}
+HOST_STEP_OPEN = STEP_OPEN | {"ProtectControlGroups", "ProtectHome", "ProtectSystem"}
+NETWORK_STEP_OPEN = HOST_STEP_OPEN | {
+    "CapabilityBoundingSet_CAP_NET_ADMIN",
+    "RestrictNamespaces_mnt",
+    "RestrictNamespaces_net",
+}
 OPEN = {
     "vastskyd.service": DAEMON_OPEN,
+    "vastsky-mount@.service": HOST_STEP_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_CHOWN_FSETID_SETFCAP",
+        "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",
+        "CapabilityBoundingSet_CAP_KILL",
+        "CapabilityBoundingSet_CAP_SYS_NICE_RESOURCE",
+        "CapabilityBoundingSet_CAP_SYS_PTRACE",
+        "RestrictSUIDSGID",
+    },
+    "vastsky-net@.service": NETWORK_STEP_OPEN,
+    "vastsky-address@.service": NETWORK_STEP_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_NET_BIND_SERVICE_BROADCAST_RAW",
+        "IPAddressDeny",
+        "RestrictAddressFamilies_AF_PACKET",
+    },
+    "vastsky-nfs@.service": STEP_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",
+        "CapabilityBoundingSet_CAP_NET_ADMIN",
+        "CapabilityBoundingSet_CAP_SET_UID_GID_PCAP",
+        "CapabilityBoundingSet_CAP_SYS_PTRACE",
+        "IPAddressDeny",
+        "NotifyAccess",
+        "RestrictNamespaces_uts",
+        "RestrictSUIDSGID",
+    },
     "vastsky-export@.service": ANY_OPEN | {"UMask"},  # vastskyd's way to the socket is the group
     "vastsky-let-go.service": DAEMON_OPEN | {"PrivateTmp"},  # neither /tmp nor a folder in it
     "vastsky-attach@.service": ANY_OPEN | {"PrivateUsers"},

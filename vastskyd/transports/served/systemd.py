@@ -54,11 +54,7 @@ class Systemd:
 
 
 def unit_state(shown: str) -> UnitState:
-    """Interprets one unit's output of `systemctl show`.
-
-    >>> unit_state("LoadState=loaded\\nActiveState=activating\\nSubState=auto-restart\\nResult=signal")
-    UnitState(running=False, failure='is restarting (signal)', pid=0)
-    """
+    """Interprets one unit's output of `systemctl show`."""
     values = dict(line.partition("=")[::2] for line in shown.splitlines())
     state, result = values.get("ActiveState"), values.get("Result")
     if state in ("active", "reloading"):

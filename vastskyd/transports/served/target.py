@@ -77,12 +77,7 @@ class ServedVolumes:
         return next((clients.of_process(each.pid) for each in states.values() if each.pid), ())
 
     async def missing_packages(self) -> dict[str, str]:
-        is_debian = Path("/etc/debian_version").exists()
-        return {
-            server: deb if is_debian else rpm
-            for server, (programs, deb, rpm) in _SERVERS.items()
-            if not all(Path("/usr/sbin", each).exists() for each in programs)
-        }
+        return _missing_packages()
 
     async def serve(self, volume: ServedVolume) -> None:
         directory = self._directory(volume.volume)
@@ -199,3 +194,12 @@ class ServedVolumes:
         with suppress(DeviceError):
             await self._systemd.job("start", plan.foundations(volume)[:1])
         raise BusyError(reason, hint="`fuser -vm` with the mount point lists the programs using it")
+
+
+def _missing_packages() -> dict[str, str]:
+    is_debian = Path("/etc/debian_version").exists()
+    return {
+        server: deb if is_debian else rpm
+        for server, (programs, deb, rpm) in _SERVERS.items()
+        if not all(Path("/usr/sbin", each).exists() for each in programs)
+    }
