@@ -39,6 +39,9 @@ AREAS = {
         "vastskyd/transports/ connections.py vastsky-export@ volume_server.py serving.py",
         "kernel[transports] /test_transports_ /test_serve_ /test_fio_ /test_matrix_network_",
     ),
+    "shares": Area(
+        "share served/ serving.py volume_serv vastsky-smb@ vastsky-tickle@", "/test_share"
+    ),
     "disks": Area(
         "vastskyd/storage/ vastskyd/udev/ rules.d/ /disk",
         "kernel[disks] /test_matrix_disk_ /test_4kn_ /test_single_ /test_neighbours_",

@@ -1,0 +1,52 @@
+"""A share's head is cut off from the cluster, but not from its clients.
+
+It has a leg of its own, which keeps accepting writes. None of them may be acknowledged."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.apart.test_own_disk_lab import OTHERS, start
+from tools.cluster.cluster import eventually
+from tools.cluster.hosts import MANAGER
+from tools.cluster.shares import (
+    ADDRESS,
+    BOTH,
+    LabShare,
+    finish_writers,
+    keep_writing,
+    wait_until_served,
+)
+from tools.lab.lab import Lab
+
+pytestmark = pytest.mark.lab
+
+HEAD, CLIENT = OTHERS
+
+
+def test_a_partitioned_head_loses_no_acknowledged_write(
+    lab_template: None, debs: tuple[Path, ...]
+) -> None:
+    with Lab() as lab:
+        cluster, head, client = start(lab, debs), lab[HEAD], lab[CLIENT]
+        share = LabShare(cluster, "docs", f"--copies 3 --head {HEAD} --standby {MANAGER} {BOTH}")
+        cluster.healthy(share.name)
+        assert HEAD in cluster.stores_of(share.name)
+        writers = share.start_writers(client)
+
+        # The host's routes do not apply in the share's network namespace.
+        cluster.cut_off(HEAD, CLIENT)
+        cluster.cut_off(HEAD, MANAGER)
+        client.run(f"ping -c 1 -w 10 {ADDRESS}")
+        wait_until_served(cluster, share.name, MANAGER)
+        link_is_up = f"ip -netns vastsky-{share.id} link show up | grep service"
+        eventually("the link is down", lambda: head.run(link_is_up, check=False).exit == 1, 30)
+        keep_writing(writers)
+
+        cluster.join_again(HEAD)
+        cluster.online()
+        left = "ip netns; grep /srv/vastsky /proc/mounts"
+        eventually("the old head has stopped", lambda: not head.run(left, check=False).stdout, 90)
+        cluster.healthy(share.name, limit_s=180)
+        keep_writing(writers)
+        finish_writers(writers)

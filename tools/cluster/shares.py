@@ -1,0 +1,117 @@
+"""Shares in a lab: creating them, mounting them on another host, and timing their failover."""
+
+import time
+
+from tools.cluster.checks import require
+from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.writer import BLOCK_BYTES, NOTE
+from tools.lab.guest import Guest
+from vastskyd.model.api import views
+from vastskyd.model.cluster.serving import ServiceState
+
+ADDRESS = "10.77.0.210"
+NETWORK = "10.77.0.0/24"
+USER, PASSWORD = "alice", "first-Passw0rd"
+NFS, SMB = "/mnt/nfs", "/mnt/smb"
+BOTH = f"--nfs {NETWORK} --smb"
+# A writer needs minutes to reuse a slot, so a later write does not hide a lost one.
+SLOTS = 2048
+
+
+class LabShare:
+    """A share, with the user USER if it serves SMB."""
+
+    def __init__(
+        self, cluster: Cluster, name: str, options: str, address: str = ADDRESS, mib: int = 32
+    ) -> None:
+        self.cluster, self.name, self.address = cluster, name, address
+        create = f"share create {name} {mib}M --address {address}/24 {options}"
+        self.output = cluster.ctl(create, 240).stdout
+        self.id = cluster.volume(name).id
+        if "--smb" in options.split():
+            self.set_password("add", USER, PASSWORD)
+
+    def set_password(self, command: str, user: str, password: str) -> None:
+        manager = self.cluster[self.cluster.hosts.manager]
+        words = f"vastskyctl share user {command} {self.name} {user}"
+        manager.run(words, 120, stdin=password.encode())
+
+    def mount_nfs(self, client: Guest) -> None:
+        mount_nfs(client, self.address, NFS)
+
+    def mount_smb(self, client: Guest) -> None:
+        mount_smb(client, f"//{self.address}/{self.name}", SMB)
+
+    def smbclient(self, client: Guest, commands: str, login: str = f"{USER}%{PASSWORD}") -> str:
+        words = f"smbclient -t 60 -U {login} //{self.address}/{self.name} -c '{commands}' 2>&1"
+        return client.run(words, 120, check=False).stdout
+
+    def start_writers(self, client: Guest) -> dict[str, Writer]:
+        """Mounts the share with both protocols, and starts a verifying writer on each mount."""
+        self.mount_nfs(client)
+        self.mount_smb(client)
+        writers = {}
+        for protocol, mount in (("nfs", NFS), ("smb", SMB)):
+            path = f"{mount}/{protocol}-blocks"
+            client.run(f"truncate -s {SLOTS * BLOCK_BYTES} {path}", 60)
+            writers[protocol] = Writer(client, path, f"{self.name}-{protocol}", slots=SLOTS).begin()
+        keep_writing(writers)
+        return writers
+
+    def delete(self) -> None:
+        self.cluster.ctl(f"share delete {self.name} --yes", 240)
+
+
+def mount_nfs(client: Guest, address: str, path: str) -> None:
+    client.run(f"mkdir -p {path} && mount -t nfs {address}:/ {path}", 120)
+
+
+def mount_smb(client: Guest, source: str, path: str) -> None:
+    options = f"hard,username={USER},password={PASSWORD}"
+    client.run(f"mkdir -p {path} && mount -t cifs -o {options} {source} {path}", 120)
+
+
+def wait_until_served(cluster: Cluster, volume: str, head: str) -> None:
+    def is_served() -> bool:
+        view = cluster.volume(volume)
+        return view.head == head and view.service.state is ServiceState.SERVING
+
+    eventually(f"{head} serves volume {volume}", is_served, 120)
+
+
+def keep_writing(writers: dict[str, Writer]) -> None:
+    """Waits for more acknowledged writes. Any error, such as ESTALE, would have ended a writer."""
+    for writer in writers.values():
+        writer.goes_on(5, 120)
+
+
+def finish_writers(writers: dict[str, Writer]) -> None:
+    for writer in writers.values():
+        writer.end()
+    for writer in writers.values():
+        writer.verify()
+
+
+def _clock_offset_s(guest: Guest, command: str) -> float:
+    """Returns this machine's monotonic time minus the guest's clock, from the fastest answer."""
+    samples = []
+    for _ in range(3):
+        before_s = time.monotonic()
+        guest_s = float(guest.run(command).stdout.split()[0])
+        after_s = time.monotonic()
+        samples.append((after_s - before_s, (before_s + after_s) / 2 - guest_s))
+    return min(samples)[1]
+
+
+def resumption_s(share: LabShare, writer: Writer) -> float:
+    """Returns the time from the volume's latest attachment to the writer's next completed write."""
+    hosts = share.cluster.hosts
+    events = hosts.look(views.EventList, "ListEvents", subject=share.name).events
+    attached_s = max(each.time_s for each in events if each.kind == "volume-attached")
+    attached_s += _clock_offset_s(share.cluster[hosts.manager], "echo $EPOCHREALTIME")
+    attached_s -= _clock_offset_s(writer.guest, "echo $(</proc/uptime)")
+    notes = writer.guest.get(writer.notes)
+    complete = notes[: len(notes) // NOTE.size * NOTE.size]
+    later = [ended_s for _, _, ended_s in NOTE.iter_unpack(complete) if ended_s > attached_s]
+    require(bool(later), "no write has completed since the volume was attached")
+    return float(later[0] - attached_s)
