@@ -158,6 +158,9 @@ def clients() -> Iterator[Namespace]:
         host.sh("""
             mount -t tmpfs none /run
             ip link add name switch address 02:00:00:00:00:01 up type bridge mcast_snooping 0
+            # This port keeps the bridge's carrier up, and with it the neighbour entries.
+            ip link add name spare master switch up type veth peer name end
+            ip link set end up
             for family in ipv4 ipv6; do
                 echo 3600 >/proc/sys/net/$family/neigh/switch/delay_first_probe_time
             done
@@ -203,8 +206,6 @@ def test_idle_clients_notice_a_new_head(clients: Namespace, tmp_path: Path) -> N
     old = Head(clients, "old", tmp_path)
     old.sh("ip link set service up")
     idle = connect_idle_clients(clients, tmp_path)
-    # A second port keeps the bridge's carrier up, and with it the clients' neighbour entries.
-    clients.sh("ip link add name spare master switch up type veth; ip link set veth0 up")
     old.sh("ip link set service down")
     new = Head(clients, "new", tmp_path)
     assert [each.poll() for each in idle] == [None, None]
@@ -223,3 +224,15 @@ def test_clients_are_tickled_when_the_link_is_back(clients: Namespace, tmp_path:
     assert next_line(closed) == "reset"
     assert next_line(head.tickler) == "former connections: 1, unreachable: 0"
     assert kept.poll() is None
+
+
+@pytest.mark.long
+def test_neighbours_without_a_connection_learn_of_the_move(
+    clients: Namespace, tmp_path: Path
+) -> None:
+    head = Head(clients, "head", tmp_path)
+    for address in FLOATING:
+        clients.sh(f"ip neighbour add {address} lladdr 02:00:00:00:00:02 dev switch nud stale")
+    head.sh("ip link set service address 02:00:00:00:00:03 up")
+    for address in FLOATING:
+        block_until(lambda a=address: "00:03" in clients.sh(f"ip neighbour show {a}"), address)
