@@ -72,7 +72,7 @@
         <annotation name="org.gtk.GDBus.DocString" value="running (b): List only running jobs.&#10;after (s): The page token from the previous answer.&#10;limit (x): The maximum number of records to return, 1 to 500.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="jobs" type="aa{sv}" direction="out">
-        <annotation name="org.gtk.GDBus.DocString" value="Job: A long-running operation.&#10;id (s): The job's id, 16 hexadecimal digits.&#10;kind (s, one of enrol, retire, create, delete, attach, detach, rebuild, scrub, change, grow, snapshot, clone, maintain, manage): The operation; a failover is an attach.&#10;subject (s): The id of the volume, disk or node that the job works on.&#10;about (s): The name of the volume, snapshot, disk or node that the job works on.&#10;state (s, one of running, done, failed): Whether the job is running, has succeeded or has failed.&#10;started (t, microseconds since 1970): When the job started.&#10;ended (t, microseconds since 1970): When the job ended; 0 while it is running.&#10;done_bytes (t): How much of total_bytes is done.&#10;total_bytes (t): The size of the work; 0 if unknown.&#10;message (s): What a running job is doing or waiting for; the result or the error of an ended job.&#10;error_code (s): The name of the error with which the job failed, as in org.vastsky.Vastsky1(5), ERRORS; empty if it did not fail.&#10;hint (s): Advice on how to resolve the error; may be empty.&#10;segment (x): The number of the segment that a rebuild restores, else -1.&#10;extent (s): The id of the extent that a rebuild writes, else empty.&#10;started_by (s): The user who started the job, such as root on head1 or uid 1000 on head2; empty if the cluster started it.&#10;rate_bytes (t): The average number of bytes per second; 0 if unknown.&#10;expected_end (t, microseconds since 1970): When the job will end at the average rate; 0 if unknown." />
+        <annotation name="org.gtk.GDBus.DocString" value="Job: A long-running operation.&#10;id (s): The job's id, 16 hexadecimal digits.&#10;kind (s, one of enrol, retire, create, delete, attach, detach, rebuild, scrub, change, grow, snapshot, clone, maintain, share, manage): The operation; a failover is an attach.&#10;subject (s): The id of the volume, disk or node that the job works on.&#10;about (s): The name of the volume, snapshot, disk or node that the job works on.&#10;state (s, one of running, done, failed): Whether the job is running, has succeeded or has failed.&#10;started (t, microseconds since 1970): When the job started.&#10;ended (t, microseconds since 1970): When the job ended; 0 while it is running.&#10;done_bytes (t): How much of total_bytes is done.&#10;total_bytes (t): The size of the work; 0 if unknown.&#10;message (s): What a running job is doing or waiting for; the result or the error of an ended job.&#10;error_code (s): The name of the error with which the job failed, as in org.vastsky.Vastsky1(5), ERRORS; empty if it did not fail.&#10;hint (s): Advice on how to resolve the error; may be empty.&#10;segment (x): The number of the segment that a rebuild restores, else -1.&#10;extent (s): The id of the extent that a rebuild writes, else empty.&#10;started_by (s): The user who started the job, such as root on head1 or uid 1000 on head2; empty if the cluster started it.&#10;rate_bytes (t): The average number of bytes per second; 0 if unknown.&#10;expected_end (t, microseconds since 1970): When the job will end at the average rate; 0 if unknown." />
       </arg>
       <arg name="next" type="s" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The token of the next page; empty after the last one." />
@@ -178,6 +178,36 @@
       </arg>
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="copies (x): The number of copies (replicas), each on a different host or disk.&#10;layout (s): How the copies are mirrored: raid1 uses md, mirror uses device-mapper (for heads without md), and linear is a single copy without redundancy.&#10;standby (as): Heads to fail over to if the volume's head becomes unreachable, in order of preference.&#10;transport (s): The protocol that heads use to reach remote legs. Only nbd supports encryption. Omit it for the cluster's default.&#10;thin (b): Use thin provisioning: allocate part of the size now, and more as data is written.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="ListShares">
+      <annotation name="org.gtk.GDBus.DocString" value="Returns a page of the shares, or one share. Errors: NotFound." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="share (s): Select the share with this name or volume id.&#10;after (s): The page token from the previous answer.&#10;limit (x): The maximum number of records to return, 1 to 500.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="shares" type="aa{sv}" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="ShareView: A volume that is served over NFS or SMB.&#10;id (s): The id of the share's volume.&#10;name (s): The name of the share and of its volume.&#10;size_bytes (t): The size of the volume.&#10;health (s): The health of the volume, as in VolumeView.&#10;state (s, one of stopped, starting, serving, stalled, failed, unknown): Whether clients are served, as in ServiceView.&#10;message (s): Why the share is not serving, or its volume is unhealthy; otherwise empty.&#10;address (s): The floating address with its prefix length.&#10;gateway (s): The router for clients in other networks; empty for the head's gateway.&#10;head (s): The node that has the volume; empty if it is detached.&#10;standby (as): The other heads that can take over, in order of preference.&#10;nfs (aa{sv}, NfsAccess): The networks that may use NFS; empty if NFS is off.&#10;smb (b): Whether SMB is on.&#10;users (aa{sv}, ShareUserView): The SMB users, sorted by name.&#10;clients (x): The number of client addresses that have a TCP connection to the share.&#10;nfs_source (s): What NFS clients mount, such as 192.0.2.10:/; empty if NFS is off.&#10;smb_source (s): What SMB clients mount, such as //192.0.2.10/docs; empty if SMB is off.&#10;&#10;NfsAccess: A network whose clients may mount a share over NFS.&#10;network (s): An IP network such as 192.0.2.0/24. The longest matching prefix applies to a client.&#10;read_only (b): Whether its clients may only read.&#10;root_squash (b): Whether root on its clients is mapped to the user nobody.&#10;&#10;ShareUserView: An SMB user of a share.&#10;name (s): The user's name, in lower case.&#10;uid (x): The numeric owner of the user's files." />
+      </arg>
+      <arg name="next" type="s" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The token of the next page; empty after the last one." />
+      </arg>
+    </method>
+    <method name="CreateShare">
+      <annotation name="org.gtk.GDBus.DocString" value="Creates a volume with a file system, and serves it over NFS, SMB or both. The job completes when clients can mount it. Errors: Conflict, Exists, NoSpace, NotFound, Unreachable. polkit: org.vastsky.vastsky1.manage-shares." />
+      <arg name="name" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The name of the share and of its volume." />
+      </arg>
+      <arg name="size_bytes" type="t" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The size in bytes: at least 8 MiB, rounded up to a whole MiB." />
+      </arg>
+      <arg name="address" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The floating IP address that clients mount, with its prefix length, such as 192.0.2.10/24. All of the share's heads need an interface in that network." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="copies (x): The number of copies (replicas), each on a different host or disk.&#10;layout (s): How the copies are mirrored, as for a volume.&#10;transport (s): The protocol that heads use to reach remote legs. Omit it for the cluster's default.&#10;thin (b): Use thin provisioning: allocate part of the size now, and more as data is written.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;nfs (aa{sv}): The networks that may mount the share over NFS. Each has network, and optionally read_only and root_squash.&#10;smb (b): Serve the share to its users over SMB.&#10;gateway (s): The router for clients in other networks, if it is not the head's gateway in that network.&#10;head (s): The node that serves the share. Empty for the volume's head, or else the suitable head with the fewest volumes.&#10;standby (as): Heads to fail over to, in order of preference. Omit it for the volume's standby heads, or else up to two suitable heads. An empty list disables failover.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="job" type="o" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
@@ -601,6 +631,84 @@
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
     </method>
+    <method name="Share">
+      <annotation name="org.gtk.GDBus.DocString" value="Shares the directory files of the volume's file system, and attaches the volume if necessary. The job completes when clients can mount it. Errors: Busy, Conflict, Exists, NotFound, Unreachable. polkit: org.vastsky.vastsky1.manage-shares." />
+      <arg name="address" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The floating IP address that clients mount, with its prefix length, such as 192.0.2.10/24. All of the share's heads need an interface in that network." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;nfs (aa{sv}): The networks that may mount the share over NFS. Each has network, and optionally read_only and root_squash.&#10;smb (b): Serve the share to its users over SMB.&#10;gateway (s): The router for clients in other networks, if it is not the head's gateway in that network.&#10;head (s): The node that serves the share. Empty for the volume's head, or else the suitable head with the fewest volumes.&#10;standby (as): Heads to fail over to, in order of preference. Omit it for the volume's standby heads, or else up to two suitable heads. An empty list disables failover.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="SetShare">
+      <annotation name="org.gtk.GDBus.DocString" value="Changes the share. The job completes when its head has applied the change. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="nfs (aa{sv}): Replace all NFS networks. An empty list turns NFS off.&#10;add_nfs (aa{sv}): Add NFS networks, or change their options.&#10;remove_nfs (as): Remove an NFS network.&#10;smb (b): Turn SMB on or off. The users are kept.&#10;address (s): A new floating IP address with its prefix length. Clients must mount the share again.&#10;gateway (s): The router for clients in other networks; empty for the head's gateway in that network.&#10;standby (as): Heads to fail over to, in order of preference. Replaces the current list.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="Unshare">
+      <annotation name="org.gtk.GDBus.DocString" value="Removes the share and its users, disconnecting any clients. The volume stays. Errors: NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+    </method>
+    <method name="DeleteShare">
+      <annotation name="org.gtk.GDBus.DocString" value="Removes the share, disconnecting any clients, and deletes the volume with its data. Errors: Busy, NotFound, Unreachable. polkit: org.vastsky.vastsky1.destroy-data." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="AddShareUser">
+      <annotation name="org.gtk.GDBus.DocString" value="Adds an SMB user to the share. The job completes when the user can log in. Errors: Conflict, Exists, NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
+      <arg name="user" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The user's name, which is not case-sensitive." />
+      </arg>
+      <arg name="password" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="1 to 127 characters. Only its NT hash is stored." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="uid (x): The numeric owner of the user's files, as NFS clients see it. Omit it for a number that is derived from the name.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="SetSharePassword">
+      <annotation name="org.gtk.GDBus.DocString" value="Changes the password of an SMB user. Errors: NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
+      <arg name="user" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The user's name, which is not case-sensitive." />
+      </arg>
+      <arg name="password" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="1 to 127 characters. Only its NT hash is stored." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="RemoveShareUser">
+      <annotation name="org.gtk.GDBus.DocString" value="Removes an SMB user from the share. The user's files stay. Errors: NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
+      <arg name="user" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The user's name, which is not case-sensitive." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
     <method name="Scrub">
       <annotation name="org.gtk.GDBus.DocString" value="Compares the copies of the attached volume and repairs mismatches by majority. Errors: Busy, Conflict, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
       <arg name="options" type="a{sv}" direction="in">
@@ -876,7 +984,7 @@
         <annotation name="org.gtk.GDBus.DocString" value="seen (a{sv}): The job record last seen by the caller. The call returns when the job differs from it.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="job" type="a{sv}" direction="out">
-        <annotation name="org.gtk.GDBus.DocString" value="Job: A long-running operation.&#10;id (s): The job's id, 16 hexadecimal digits.&#10;kind (s, one of enrol, retire, create, delete, attach, detach, rebuild, scrub, change, grow, snapshot, clone, maintain, manage): The operation; a failover is an attach.&#10;subject (s): The id of the volume, disk or node that the job works on.&#10;about (s): The name of the volume, snapshot, disk or node that the job works on.&#10;state (s, one of running, done, failed): Whether the job is running, has succeeded or has failed.&#10;started (t, microseconds since 1970): When the job started.&#10;ended (t, microseconds since 1970): When the job ended; 0 while it is running.&#10;done_bytes (t): How much of total_bytes is done.&#10;total_bytes (t): The size of the work; 0 if unknown.&#10;message (s): What a running job is doing or waiting for; the result or the error of an ended job.&#10;error_code (s): The name of the error with which the job failed, as in org.vastsky.Vastsky1(5), ERRORS; empty if it did not fail.&#10;hint (s): Advice on how to resolve the error; may be empty.&#10;segment (x): The number of the segment that a rebuild restores, else -1.&#10;extent (s): The id of the extent that a rebuild writes, else empty.&#10;started_by (s): The user who started the job, such as root on head1 or uid 1000 on head2; empty if the cluster started it.&#10;rate_bytes (t): The average number of bytes per second; 0 if unknown.&#10;expected_end (t, microseconds since 1970): When the job will end at the average rate; 0 if unknown." />
+        <annotation name="org.gtk.GDBus.DocString" value="Job: A long-running operation.&#10;id (s): The job's id, 16 hexadecimal digits.&#10;kind (s, one of enrol, retire, create, delete, attach, detach, rebuild, scrub, change, grow, snapshot, clone, maintain, share, manage): The operation; a failover is an attach.&#10;subject (s): The id of the volume, disk or node that the job works on.&#10;about (s): The name of the volume, snapshot, disk or node that the job works on.&#10;state (s, one of running, done, failed): Whether the job is running, has succeeded or has failed.&#10;started (t, microseconds since 1970): When the job started.&#10;ended (t, microseconds since 1970): When the job ended; 0 while it is running.&#10;done_bytes (t): How much of total_bytes is done.&#10;total_bytes (t): The size of the work; 0 if unknown.&#10;message (s): What a running job is doing or waiting for; the result or the error of an ended job.&#10;error_code (s): The name of the error with which the job failed, as in org.vastsky.Vastsky1(5), ERRORS; empty if it did not fail.&#10;hint (s): Advice on how to resolve the error; may be empty.&#10;segment (x): The number of the segment that a rebuild restores, else -1.&#10;extent (s): The id of the extent that a rebuild writes, else empty.&#10;started_by (s): The user who started the job, such as root on head1 or uid 1000 on head2; empty if the cluster started it.&#10;rate_bytes (t): The average number of bytes per second; 0 if unknown.&#10;expected_end (t, microseconds since 1970): When the job will end at the average rate; 0 if unknown." />
       </arg>
     </method>
     <method name="Cancel">

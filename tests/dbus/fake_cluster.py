@@ -24,6 +24,7 @@ from vastskyd.model.cluster.records import (
     SmartHealth,
     VolumeState,
 )
+from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import ClusterId, DiskId, JobId, NodeId, VolumeId
 from vastskyd.model.record import Record
@@ -134,6 +135,13 @@ RECOVERY = views.RecoveryView(
     ),
     missing=("node store2",), notes=("m1: /dev/sdc: damaged vastsky disk",),
 )  # fmt: skip
+SHARE = views.ShareView(
+    id=VolumeId("v1"), name="data", size_bytes=4 * GIB, health="redundant",
+    state=ServiceState.SERVING, message="", address="192.0.2.10/24", gateway="", head="m1",
+    standby=(NodeId("store2"),), nfs=(views.NfsAccess(network="192.0.2.0/24", read_only=True),),
+    smb=True, users=(views.ShareUserView(name="alice", uid=1000),), clients=3,
+    nfs_source="192.0.2.10:/", smb_source="//192.0.2.10/data",
+)  # fmt: skip
 RECOVERED = views.RecoveryView(recovering=False, why="", nodes=("m1",), kept_as="/x/manager.db.1")
 JOIN = views.Initialised(
     cluster=ClusterId("c1"), cluster_name="demo", node=NodeId("m1"), roles=ALL_ROLES,
@@ -169,6 +177,13 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.FailoverVolume: JobKind.ATTACH,
     requests.CreateSnapshot: JobKind.SNAPSHOT,
     requests.CloneVolume: JobKind.CLONE,
+    requests.CreateShare: JobKind.SHARE,
+    requests.ShareVolume: JobKind.SHARE,
+    requests.SetShare: JobKind.SHARE,
+    requests.AddShareUser: JobKind.SHARE,
+    requests.SetSharePassword: JobKind.SHARE,
+    requests.RemoveShareUser: JobKind.SHARE,
+    requests.DeleteShare: JobKind.DELETE,
     requests.AttachSnapshot: JobKind.SNAPSHOT,
     requests.DetachSnapshot: JobKind.SNAPSHOT,
 }
@@ -189,6 +204,7 @@ class FakeCluster:
         self.steps: list[Job] = [job(state=JobState.DONE)]
         self.events = EVENTS
         self.volumes: tuple[views.VolumeView, ...] = VOLUMES
+        self.share = SHARE
         self.ranges = CHANGES
         self.recovery = RECOVERY
         self.gate: asyncio.Event | None = None
@@ -273,6 +289,8 @@ class FakeCluster:
             requests.SetClusterTransport: requests.Done,
             requests.ServeVolume: lambda: SERVED,
             requests.StopServing: requests.Done,
+            requests.ListShares: lambda: views.ShareList(shares=(self.share,)),
+            requests.UnshareVolume: requests.Done,
             requests.SetVolumeTransport: requests.Done,
             requests.DeleteSnapshot: requests.Done,
             requests.RollBackVolume: requests.Done,

@@ -5,8 +5,11 @@ from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.simulator.cluster import OpenIssuer
 
 
+def leaves(base: type) -> set[type]:
+    """Returns the subclasses that are not bases themselves."""
+    below = [each for each in base.__subclasses__() if each.__module__.startswith("vastskyd.")]
+    return set().union(*map(leaves, below)) or {base}
+
+
 def test_every_change_request_has_a_command() -> None:
-    defined = {
-        each for each in ChangeRequest.__subclasses__() if each.__module__.startswith("vastskyd.")
-    }
-    assert set(commands(OpenIssuer())) == defined
+    assert set(commands(OpenIssuer())) == leaves(ChangeRequest)

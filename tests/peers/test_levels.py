@@ -10,6 +10,7 @@ from tests.samples import sample
 from tools.releases.history import RELEASES
 from tools.releases.samples.protocol import kinds
 from vastskyd.model.api.requests import CreateVolume, ExplainPlacement
+from vastskyd.model.api.views import JobList
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError
@@ -122,6 +123,9 @@ def test_job_kind_is_downgraded_for_an_older_peer() -> None:
     )
     assert adapt(job, OLDEST)["kind"] is JobKind.REBUILD
     assert adapt(job, LEVEL).kind is JobKind.CHANGE
+    newer = JobList(jobs=(msgspec.structs.replace(job, kind=JobKind.SHARE),))
+    assert adapt(newer, 1)["jobs"][0]["kind"] is JobKind.CREATE
+    assert adapt(newer, LEVEL) is newer
 
 
 def test_request_that_an_older_peer_would_misread_is_refused() -> None:

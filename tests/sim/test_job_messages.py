@@ -56,6 +56,15 @@ async def rebuild(cluster: SimCluster) -> tuple[Job, str]:
     return jobs[0], "h2"
 
 
+async def delete_share(cluster: SimCluster) -> tuple[Job, str]:
+    await cluster.create(size_bytes=16 * MIB)
+    await cluster.attach(head="h2")
+    await cluster.start_job(SHARE)
+    cluster.world.freeze("h2")
+    return await cluster.start_job(requests.DeleteShare(volume="v")), "h2"
+
+
+SHARE = requests.ShareVolume(volume="v", address="192.0.2.10/24", smb=True, standby=())
 H2 = NodeId("h2")
 STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.ENROL, enrol),
@@ -71,6 +80,8 @@ STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.GROW, starting(requests.GrowVolume(volume="v", size_bytes=32 * MIB), "h2")),
     (JobKind.SNAPSHOT, starting(requests.CreateSnapshot(volume="v", name="a"), "h2")),
     (JobKind.CLONE, starting(requests.CloneVolume(volume="v", name="w"), "h2")),
+    (JobKind.SHARE, starting(SHARE, "h2")),
+    (JobKind.DELETE, delete_share),
     (JobKind.MAINTAIN, starting(maintain("s1", empty=True), "s1")),
     (JobKind.MANAGE, starting(set_managers("h1", "h2", "s1"), "h2")),
 ]
@@ -84,7 +95,7 @@ async def message_of(cluster: SimCluster, job: Job) -> str:
 
 
 def test_all_job_kinds_are_covered() -> None:
-    assert {kind for kind, _ in STARTS} == set(JobKind) - {JobKind.DELETE}  # it never waits
+    assert {kind for kind, _ in STARTS} == set(JobKind)
 
 
 @pytest.mark.parametrize(("kind", "start"), STARTS, ids=[kind for kind, _ in STARTS])

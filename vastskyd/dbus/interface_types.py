@@ -72,8 +72,9 @@ class Method:
         if self.options is not None:
             return self.options
         elsewhere = (*self.argument_names, *self.target, *_NEVER_PASSED)
-        if self.request in (requests.CreateToken, requests.ServeVolume):
-            # A retry would require the manager to store the answer, which contains a secret.
+        secret = (requests.CreateToken, requests.ServeVolume, requests.PasswordRequest)
+        if issubclass(self.request, secret):
+            # A retry would require the manager to store a secret, or a digest of it.
             elsewhere = (*elsewhere, "idempotency_key")
         return tuple(name for name in members(self.request) if name not in elsewhere)
 

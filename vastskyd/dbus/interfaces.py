@@ -3,6 +3,7 @@
 The service, introspection, signals, vastskyctl and the manual page all use these definitions.
 """
 
+from vastskyd.dbus import share_methods
 from vastskyd.dbus.interface_types import Interface, Method, Property, Signal
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef
 from vastskyd.dbus.polkit_actions import Action
@@ -113,6 +114,7 @@ MANAGER = Interface(
             Action.CREATE_VOLUME,
             raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
         ),
+        *share_methods.MANAGER_METHODS,
         Method(
             "CreateToken", requests.CreateToken,
             "Creates a token with which hosts can join until it expires.",
@@ -361,6 +363,7 @@ VOLUME = Interface(
             Action.CHANGE_VOLUME, target=("volume",),
             raises=(NotFoundError,),
         ),
+        *share_methods.VOLUME_METHODS,
         Method(
             "Scrub", requests.ScrubVolume,
             "Compares the copies of the attached volume and repairs mismatches by majority.",

@@ -11,6 +11,7 @@ class Action(StrEnum):
     CHANGE_VOLUME = "change-volume"
     FAILOVER_VOLUME = "failover-volume"
     DESTROY_DATA = "destroy-data"
+    MANAGE_SHARES = "manage-shares"
     MANAGE_DISKS = "manage-disks"
     MANAGE_NODES = "manage-nodes"
     MANAGE_CLUSTER = "manage-cluster"

@@ -12,6 +12,7 @@ from vastskyd.model.api.requests import (
     CreateToken,
     Done,
     JobStarted,
+    PasswordRequest,
     ServeVolume,
     Token,
 )
@@ -82,6 +83,11 @@ def _check_key(request: ChangeRequest) -> None:
         raise InvalidError(
             "serving a volume takes no idempotency key",
             hint="retry without a key; the secret stays the same",
+        )
+    if isinstance(request, PasswordRequest):
+        raise InvalidError(
+            "a request with a password takes no idempotency key, because its digest is stored",
+            hint="retry without a key",
         )
     key = request.idempotency_key
     if len(key) > _KEY_LENGTH_MAX or not key.isprintable():

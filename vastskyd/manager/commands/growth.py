@@ -14,9 +14,11 @@ from vastskyd.manager.state.pools import (
     metadata_left_bytes,
     with_metadata,
 )
+from vastskyd.manager.state.shares import is_share
 from vastskyd.model.api.requests import GrowVolume, RenameVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume, VolumeState
+from vastskyd.model.cluster.shares import share_name
 from vastskyd.model.errors import ConflictError, ExistsError
 from vastskyd.model.ids import volume_name
 from vastskyd.model.state.reported_state import VolumeCondition
@@ -93,6 +95,8 @@ def rename_volume(context: PlanningContext, request: RenameVolume) -> None:
             f"there is a volume {name} already",
             hint=f"use another name; `vastskyctl volume show {name}` shows the existing volume",
         )
+    if is_share(volume):
+        share_name(name)
     check_head_release(context, volume, "rename it")
     context.records.put(msgspec.structs.replace(volume, name=name))
     message = f"volume {volume.name} is now named {name}"

@@ -1,8 +1,8 @@
 """Cancels jobs. The rules for deleting, detaching and so on undo their work."""
 
 from vastskyd.manager.commands.maintenance import resume_node
-from vastskyd.manager.commands.volumes import drop_volume
 from vastskyd.manager.rules.attachment import begin_detach
+from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.disk_retirement import cancel_retirement
 from vastskyd.manager.rules.growth import give_up_growth
 from vastskyd.manager.rules.scrub import cancel_scrub
@@ -22,6 +22,8 @@ _WHY_NOT = {
     JobKind.ENROL: "an enrolment cannot be cancelled: its host may have started writing",
     JobKind.SNAPSHOT: "a snapshot cannot be cancelled, but it can be deleted",
     JobKind.CLONE: "copying a clone cannot be cancelled; delete the clone instead",
+    JobKind.SHARE: "the share's settings are stored already; change or delete the share instead",
+    JobKind.DELETE: "a deletion cannot be cancelled",
     JobKind.MANAGE: "a change of managers cannot be cancelled; to revert it, set the previous"
     " managers again",
     JobKind.CHANGE: "a change cannot be cancelled; to revert it, set the previous"

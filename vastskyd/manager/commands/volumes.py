@@ -16,6 +16,7 @@ from vastskyd.manager.commands.snapshots import (
 )
 from vastskyd.manager.commands.transports import check_head, check_transport
 from vastskyd.manager.rules.attachment import attach_on, begin_detach, is_interrupted, next_standby
+from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
 from vastskyd.manager.rules.detached_repair import attach_for_use
 from vastskyd.manager.rules.pools import new_pool
 from vastskyd.manager.rules.scrub import begin_scrub
@@ -82,7 +83,7 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         layout=layout,
         state=VolumeState.CREATING,
         segments=(),
-        standby=_standby_heads(context, request.standby),
+        standby=standby_heads(context, request.standby),
         created_s=context.wall_s,
         sector_bytes=common_sector_bytes(context, placed),
         transport=transport,
@@ -94,7 +95,7 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
     return context.start_job(JobKind.CREATE, volume.id, name, total_bytes=total_bytes)
 
 
-def _standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
+def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
     """Returns the heads, or raises an error if one cannot be a standby head."""
     for name in heads:
         if Role.HEAD not in context.records.node(name).roles:
@@ -108,7 +109,7 @@ def _standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple
 
 def set_standby(context: PlanningContext, request: SetStandby) -> None:
     volume = context.records.volume(request.volume)
-    heads = _standby_heads(context, request.heads)
+    heads = standby_heads(context, request.heads)
     for head in heads:
         if context.node_status[head].online:
             check_service_head(context, head, volume)
@@ -135,44 +136,11 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
             f"volume {volume.name} is attached on {attachment.head}",
             hint=f"unmount it there and detach it first: `vastskyctl volume detach {volume.name}`",
         )
-    _check_clones(context, volume)
-    drop_volume(context, volume)
-    for job in context.running_jobs(
-        JobKind.CREATE,
-        JobKind.REBUILD,
-        JobKind.SCRUB,
-        JobKind.CHANGE,
-        JobKind.GROW,
-        JobKind.SNAPSHOT,
-        JobKind.CLONE,
-        subject=volume.id,
-    ):
-        context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))
-    context.event(Severity.INFO, "volume-deleted", volume.id, f"volume {volume.name} is deleted")
+    check_no_clones(context, volume)
+    delete_detached(context, volume)
     job = context.start_job(JobKind.DELETE, volume.id, volume.name)
     context.end_job(job, f"volume {volume.name} deleted; its extents are being wiped")
     return context.records.jobs[job.id]
-
-
-def _check_clones(context: PlanningContext, volume: Volume) -> None:
-    """Raises BusyError if clones are still being copied from the volume."""
-    sources = () if volume.pool is None else volume.pool.clones
-    clones = [context.records.volumes.get(each.clone) for each in sources]
-    names = [clone.name for clone in clones if clone is not None]
-    if names:
-        raise BusyError(
-            f"volume {volume.name} is still needed by its clones: {', '.join(names)}",
-            hint="wait until they are copied, which `vastskyctl job list --running` shows, or"
-            " delete them",
-        )
-
-
-def drop_volume(context: PlanningContext, volume: Volume) -> None:
-    """Deletes the volume's record. Its storage hosts wipe the extents and then free them."""
-    for segment in volume.all_segments():
-        for leg in segment.all_legs():
-            context.release_extent(leg.extent)
-    context.records.delete(volume)
 
 
 def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
@@ -200,7 +168,7 @@ def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
                 f" {volume.name}`; or, to take it from the programs that use it: `vastskyctl volume"
                 f" failover {volume.name} {head.id}`",
             )
-    _check_head(context, head, volume)
+    check_attachable(context, head, volume)
     if request.force:
         _report_forced(context, volume, head.id)
     if attachment is not None and attachment.mending:
@@ -231,11 +199,11 @@ def failover_volume(context: PlanningContext, request: FailoverVolume) -> Job:
             hint=f"name another head: `vastskyctl volume failover {volume.name} HEAD`",
         )
     head = context.records.node(target)
-    _check_head(context, head, volume)
+    check_attachable(context, head, volume)
     return attach_on(context, volume, head.id, "by an administrator's failover")
 
 
-def _check_head(context: PlanningContext, head: Node, volume: Volume) -> None:
+def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> None:
     if Role.HEAD not in head.roles:
         raise ConflictError(f"node {head.id} does not have the head role", hint=HEAD_ROLE_HINT)
     if not context.node_status[head.id].online:

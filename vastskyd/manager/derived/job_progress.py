@@ -167,6 +167,19 @@ def _attach_or_detach(context: PlanningContext, job: Job, volume: Volume) -> Pro
     return 0, _waiting_for_head(context, volume, f"{job.kind} volume {volume.name}")
 
 
+def _delete(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    """Only the deletion of a share waits."""
+    return 0, _waiting_for_head(context, volume, f"detach volume {volume.name}")
+
+
+def _share(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    if volume.attachment is None:
+        return _create(context, job, volume)
+    is_new = volume.serving and volume.serving.mount and volume.serving.mount.create
+    action = "create the file system" if is_new else "serve the share"
+    return job.total_bytes, _waiting_for_head(context, volume, action)
+
+
 def _snapshot(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     preparing = _preparation(context, _extents_of(volume.growing))[1]
     report = pool_report(context, volume)
@@ -239,7 +252,7 @@ _PROGRESS: Final[Mapping[JobKind, _Describe]] = {
     JobKind.ENROL: _enrol,
     JobKind.RETIRE: retirement_progress,
     JobKind.CREATE: _of_volume(_create),
-    JobKind.DELETE: lambda context, job: (0, ""),  # ends in the transaction that starts it
+    JobKind.DELETE: _of_volume(_delete),
     JobKind.ATTACH: _of_volume(_attach_or_detach),
     JobKind.DETACH: _of_volume(_attach_or_detach),
     JobKind.REBUILD: _of_volume(_rebuild),
@@ -248,6 +261,7 @@ _PROGRESS: Final[Mapping[JobKind, _Describe]] = {
     JobKind.GROW: _of_volume(_grow),
     JobKind.SNAPSHOT: _of_volume(_snapshot),
     JobKind.CLONE: _of_volume(_change),
+    JobKind.SHARE: _of_volume(_share),
     JobKind.MAINTAIN: _maintain,
     JobKind.MANAGE: lambda context, job: (0, change_progress(context)),
 }

@@ -22,6 +22,7 @@ class JobKind(StrEnum):
     SNAPSHOT = "snapshot"  # a snapshot is created, attached or detached
     CLONE = "clone"  # a new volume is copied from its source
     MAINTAIN = "maintain"  # a host is prepared for maintenance
+    SHARE = "share"  # a share is started or changed
     MANAGE = "manage"  # the set of managers changes
 
 

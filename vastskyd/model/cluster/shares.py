@@ -100,13 +100,26 @@ def nfs_network(text: str) -> str:
     return str(found.network)
 
 
-def check_share(name: str, share: Share) -> None:
-    """Raises InvalidError unless all settings are valid, canonical and within the limits."""
-    share_name(name)
-    if len(share.nfs) > NETWORKS_MAX:
+def nfs_text(network: str, read_only: bool, root_squash: bool) -> str:
+    """Formats a network with its options as `vastskyctl share` accepts them.
+
+    >>> nfs_text("192.0.2.0/24", read_only=True, root_squash=True)
+    '192.0.2.0/24,ro'
+    """
+    return network + (",ro" if read_only else "") + ("" if root_squash else ",no_root_squash")
+
+
+def check_network_count(count: int) -> None:
+    if count > NETWORKS_MAX:
         raise InvalidError(
             f"a share can have at most {NETWORKS_MAX} NFS networks", hint="use larger networks"
         )
+
+
+def check_share(name: str, share: Share) -> None:
+    """Raises InvalidError unless all settings are valid, canonical and within the limits."""
+    share_name(name)
+    check_network_count(len(share.nfs))
     if len(share.users) > USERS_MAX:
         raise InvalidError(
             f"a share can have at most {USERS_MAX} users", hint="remove users that are not needed"

@@ -7,7 +7,7 @@ refused, because the peer would do something other than what was requested.
 """
 
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import msgspec
 
@@ -36,16 +36,16 @@ ADDED_JOB_KINDS: Final = {
     JobKind.CLONE: (1, JobKind.REBUILD),
     JobKind.MAINTAIN: (1, JobKind.RETIRE),
     JobKind.MANAGE: (1, JobKind.RETIRE),
+    JobKind.SHARE: (2, JobKind.CREATE),
 }
 """The job kinds that older releases do not support, each with the level that introduced it and the
 kind that older releases receive instead.
 """
 
-# From this level on, peers support all layouts and job kinds and ignore unknown fields. Converting
-# records for them would cost time and add default values to sparse records.
-_UNCONVERTED_FROM: Final = max(
-    *ADDED_LAYOUTS.values(), *(since for since, _ in ADDED_JOB_KINDS.values())
-)
+# From these levels on, peers ignore unknown fields and support all layouts, or all job kinds.
+# Converting records for them would cost time and add default values to sparse records.
+_UNCONVERTED_FROM: Final = max(ADDED_LAYOUTS.values())
+_JOBS_UNCONVERTED_FROM: Final = max(since for since, _ in ADDED_JOB_KINDS.values())
 _PLAIN: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
@@ -82,7 +82,7 @@ def adapt(value: Any, level: int | None) -> Any:
     Before the hello the level is None, and new fields are omitted if they have their default
     values.
     """
-    if type(value) in _PLAIN or (level is not None and level >= _UNCONVERTED_FROM):
+    if type(value) in _PLAIN or (level is not None and _is_understood(value, level)):
         return value
     if isinstance(value, Record):
         return _adapt_record(value, level)
@@ -96,6 +96,22 @@ def adapt(value: Any, level: int | None) -> Any:
     if isinstance(value, dict):
         return {key: adapt(item, level) for key, item in value.items()}
     return value
+
+
+def _is_understood(value: Any, level: int) -> bool:
+    if level < _UNCONVERTED_FROM or level >= _JOBS_UNCONVERTED_FROM:
+        return level >= _UNCONVERTED_FROM
+    kind: type = type(value)
+    return not (isinstance(value, tuple | list | dict) or _has_job_kind(kind))
+
+
+@cache
+def _has_job_kind(kind: Any) -> bool:
+    """Returns whether a value of this type can contain a JobKind."""
+    parts = get_args(kind)
+    if not parts and isinstance(kind, type) and issubclass(kind, Record):
+        parts = tuple(field.type for field in msgspec.structs.fields(kind))
+    return kind is JobKind or any(map(_has_job_kind, parts))
 
 
 def _adapt_record(record: Record, level: int | None) -> Any:

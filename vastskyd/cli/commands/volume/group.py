@@ -178,7 +178,7 @@ def show(name: str, watch: bool, as_json: bool) -> None:
         )  # fmt: skip
 
 
-class _WithSize(click.Command):
+class WithSize(click.Command):
     """A command with a SIZE argument. Reports -5G as an invalid size, not as an unknown option."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -194,7 +194,7 @@ class _WithSize(click.Command):
             ) from None
 
 
-@volume.command(cls=_WithSize)
+@volume.command(cls=WithSize)
 @click.argument("name")
 @size_argument
 @copies_option
@@ -246,7 +246,7 @@ def create(
     request = requests.CreateVolume(
         name=name,
         size_bytes=size,
-        copies=_copies(copies, chosen),
+        copies=copies_for(copies, chosen),
         layout=chosen,
         standby=tuple(NodeId(head) for head in standby),
         transport=Transport(transport) if transport else None,
@@ -260,11 +260,11 @@ def create(
         run_in_sequence(client, (options.apply(request), then), as_json=as_json)
 
 
-def _copies(asked: int | None, layout: Layout) -> int:
+def copies_for(asked: int | None, layout: Layout) -> int:
     return asked or (2 if LAYOUTS[layout].redundant else 1)
 
 
-@volume.command(cls=_WithSize)
+@volume.command(cls=WithSize)
 @size_argument
 @copies_option
 @layout_option
@@ -283,7 +283,7 @@ def explain(size: int, copies: int | None, layout: str, as_json: bool) -> None:
     """
     chosen = Layout(layout)
     request = requests.ExplainPlacement(
-        size_bytes=size, copies=_copies(copies, chosen), layout=chosen
+        size_bytes=size, copies=copies_for(copies, chosen), layout=chosen
     )
     with connect() as client:
         found = client.ask(request, views.Placement)

@@ -25,6 +25,13 @@ from vastskyd.model.api.views.nodes import (
     SmartView,
 )
 from vastskyd.model.api.views.recovery import RecoveredVolume, RecoveryView
+from vastskyd.model.api.views.shares import (
+    NfsAccess,
+    ShareList,
+    ShareUserList,
+    ShareUserView,
+    ShareView,
+)
 from vastskyd.model.api.views.volumes import (
     ChangedRange,
     ChangeList,
@@ -56,6 +63,7 @@ __all__ = [
     "ListedSnapshot",
     "LocalView",
     "LocalVolume",
+    "NfsAccess",
     "NodeList",
     "NodeStates",
     "NodeView",
@@ -66,6 +74,10 @@ __all__ = [
     "SegmentView",
     "ServedAt",
     "ServiceView",
+    "ShareList",
+    "ShareUserList",
+    "ShareUserView",
+    "ShareView",
     "SmartView",
     "SnapshotList",
     "SnapshotView",

@@ -1,0 +1,106 @@
+"""Chooses the head and the standby heads of a share.
+
+The volume's list of standby heads begins with the share's own head. So the share can fail back, and
+the list alone says where to attach a new one.
+"""
+
+import ipaddress
+
+from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
+from vastskyd.manager.commands.volumes import check_attachable, standby_heads
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.records import Node, Role, Volume
+from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.ids import NodeId
+
+_CHOSEN_STANDBYS = 2
+
+
+def choose_heads(
+    context: PlanningContext, volume: Volume, named: str, standby: tuple[NodeId, ...] | None
+) -> tuple[NodeId, ...]:
+    """Returns the head of a new share, followed by its standby heads. `volume` has the share's
+    settings. Raises an error that says what the head lacks if none is suitable."""
+    ranked = _ranked(context, volume)
+    attachment = volume.user_attachment()
+    if named or attachment is not None:
+        head = context.records.node(named or (attachment.head if attachment else ""))
+    else:
+        head = _best(context, volume, ranked, standby or ())
+    check_attachable(context, head, volume)
+    if named and standby is not None and head.id in standby:
+        raise InvalidError(
+            f"{head.id} is both the head and a standby head", hint="name another standby head"
+        )
+    if standby is None:
+        standby = volume.standby or _spare(context, volume, ranked, head)
+    return _joined(context, head.id, standby)
+
+
+def with_head(
+    context: PlanningContext, volume: Volume, standby: tuple[NodeId, ...]
+) -> tuple[NodeId, ...]:
+    """Returns the volume's list of standby heads for a share that exists."""
+    attachment = volume.user_attachment()
+    head = attachment.head if attachment else next(iter(volume.standby), None)
+    return standby_heads(context, standby) if head is None else _joined(context, head, standby)
+
+
+def _joined(
+    context: PlanningContext, head: NodeId, standby: tuple[NodeId, ...]
+) -> tuple[NodeId, ...]:
+    return (head, *(each for each in standby_heads(context, standby) if each != head))
+
+
+def _ranked(context: PlanningContext, volume: Volume) -> list[Node]:
+    """Returns all heads, the best first."""
+    attached = context.records.indexes.attached_on
+    return sorted(
+        (node for node in context.records.nodes.values() if Role.HEAD in node.roles),
+        key=lambda node: (
+            not _is_ready(context, node, volume),
+            not context.node_status[node.id].online,
+            node.id not in volume.standby,
+            not _is_in_network(node, volume),
+            len(attached.get(node.id, ())),
+            node.id,
+        ),
+    )
+
+
+def _best(
+    context: PlanningContext, volume: Volume, ranked: list[Node], standby: tuple[NodeId, ...]
+) -> Node:
+    """Returns the best head, if possible one that the user did not name as a standby."""
+    if not ranked:
+        raise ConflictError("no node has the head role", hint=HEAD_ROLE_HINT)
+    ready = (node for node in ranked if _is_ready(context, node, volume))
+    return next((node for node in ready if node.id not in standby), ranked[0])
+
+
+def _spare(
+    context: PlanningContext, volume: Volume, ranked: list[Node], head: Node
+) -> tuple[NodeId, ...]:
+    """Returns standby heads that have the servers. If the head is known to be in the share's
+    network, they must be too."""
+    suitable = (
+        node.id
+        for node in ranked
+        if node is not head
+        and context.node_status[node.id].can_use(volume)
+        and (_is_in_network(node, volume) or not _is_in_network(head, volume))
+    )
+    return tuple(suitable)[:_CHOSEN_STANDBYS]
+
+
+def _is_ready(context: PlanningContext, node: Node, volume: Volume) -> bool:
+    status = context.node_status[node.id]
+    return status.online and node.maintenance is None and status.can_use(volume)
+
+
+def _is_in_network(node: Node, volume: Volume) -> bool:
+    """The manager knows only a node's data networks, so False does not exclude other interfaces."""
+    if volume.serving is None:
+        return False
+    network = ipaddress.ip_interface(volume.serving.address).network
+    return any(ipaddress.ip_address(address) in network for address in node.addresses)

@@ -1,0 +1,245 @@
+"""Creates, changes and removes shares. Their jobs are driven by manager/rules/shares.py."""
+
+import ipaddress
+from collections.abc import Iterable
+
+import msgspec
+
+from vastskyd.manager.commands.mounts import check_kind
+from vastskyd.manager.commands.nodes import unreachable_hint
+from vastskyd.manager.commands.service_checks import (
+    check_service_heads,
+    checked_address,
+    checked_gateway,
+)
+from vastskyd.manager.commands.share_heads import choose_heads, with_head
+from vastskyd.manager.commands.volumes import attach_volume, create_volume, detach_volume
+from vastskyd.manager.rules.deletion import check_no_clones
+from vastskyd.manager.rules.shares import start_share_job
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.shares import find_share
+from vastskyd.model.api import requests
+from vastskyd.model.api.views import NfsAccess
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.serving import Mount, NfsNetwork, ServiceKind, Serving, Share
+from vastskyd.model.cluster.shares import (
+    check_network_count,
+    check_share,
+    nfs_network,
+    nfs_text,
+    share_name,
+)
+from vastskyd.model.errors import (
+    BusyError,
+    ConflictError,
+    ExistsError,
+    InvalidError,
+    NotFoundError,
+    UnreachableError,
+)
+
+
+def create_share(context: PlanningContext, request: requests.CreateShare) -> Job:
+    """Records the volume and its share in one transaction, so a refusal leaves nothing behind."""
+    if (existing := context.records.volume_named(share_name(request.name))) is not None:
+        raise _exists(existing)
+    new_volume = requests.CreateVolume(
+        name=request.name,
+        size_bytes=request.size_bytes,
+        copies=request.copies,
+        layout=request.layout,
+        transport=request.transport,
+        thin=request.thin,
+    )
+    creation = create_volume(context, new_volume)
+    volume = context.records.volume(creation.subject)
+    volume = _record_share(context, volume, request, Mount(create=True))
+    return start_share_job(context, volume, creation.total_bytes)
+
+
+def share_volume(context: PlanningContext, request: requests.ShareVolume) -> Job:
+    volume = context.records.volume(request.volume)
+    check_kind(volume, ServiceKind.SHARE)
+    if volume.serving is not None:
+        raise _exists(volume)
+    if context.running_jobs(JobKind.DELETE, subject=volume.id):
+        raise BusyError(f"volume {volume.name} is being deleted", hint="share another volume")
+    if not volume.epoch:
+        raise ConflictError(
+            f"volume {volume.name} has no file system: it has never been attached",
+            hint="`vastskyctl share create` creates a volume with a file system",
+        )
+    volume = _record_share(context, volume, request, Mount())
+    attach_volume(context, requests.AttachVolume(volume=volume.id, head=volume.standby[0]))
+    return start_share_job(context, context.records.volumes[volume.id])
+
+
+def _exists(volume: Volume) -> ExistsError:
+    if volume.serving is not None and volume.serving.share is not None:
+        return ExistsError(
+            f"there is a share {volume.name} already",
+            hint=f"`vastskyctl share show {volume.name}` shows it, and `share set` changes it",
+        )
+    return ExistsError(
+        f"there is a volume {volume.name} already",
+        hint=f"choose another name, or share its file system: `vastskyctl share adopt {volume.name}"
+        " --address ADDRESS/BITS ...`",
+    )
+
+
+def _record_share(
+    context: PlanningContext, volume: Volume, request: requests.NewShare, mount: Mount
+) -> Volume:
+    """Stores and returns the volume with its share. Its first standby head is to serve it."""
+    if not request.address:
+        raise InvalidError("a share needs an address", hint="write for example 192.0.2.10/24")
+    address = checked_address(context, volume, request.address)
+    share = Share(nfs=_networks(request.nfs), smb=request.smb)
+    _check(volume.name, address, share)
+    serving = Serving(
+        initiators=(),
+        user="",
+        secret="",
+        address=address,
+        gateway=checked_gateway(address, request.gateway),
+        mount=mount,
+        share=share,
+    )
+    volume = msgspec.structs.replace(volume, serving=serving)
+    heads = choose_heads(context, volume, request.head, request.standby)
+    volume = msgspec.structs.replace(volume, standby=heads)
+    check_service_heads(context, volume)
+    context.records.put(volume)
+    message = f"share {volume.name} is created: {_summary(address, share)}"
+    context.event(Severity.INFO, "share-created", volume.id, message)
+    return volume
+
+
+def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
+    volume, serving, share = find_share(context, request.volume)
+    address = checked_address(context, volume, request.address) or serving.address
+    share = msgspec.structs.replace(
+        share,
+        nfs=_changed_networks(volume, share, request),
+        smb=share.smb if request.smb is None else request.smb,
+    )
+    _check(volume.name, address, share)
+    gateway = serving.gateway if request.gateway is None else request.gateway
+    serving = msgspec.structs.replace(
+        serving, address=address, gateway=checked_gateway(address, gateway), share=share
+    )
+    changed = msgspec.structs.replace(volume, serving=serving)
+    if request.standby is not None:
+        heads = with_head(context, volume, request.standby)
+        changed = msgspec.structs.replace(changed, standby=heads)
+    if _needs_more(volume, changed):
+        check_service_heads(context, changed)
+    if changed != volume:
+        context.records.put(changed)
+        message = f"share {volume.name} is changed: {_summary(address, share)}"
+        message += f"; heads {', '.join(changed.standby)}" if request.standby is not None else ""
+        context.event(Severity.INFO, "share-changed", volume.id, message)
+    return start_share_job(context, changed)
+
+
+def _needs_more(old: Volume, new: Volume) -> bool:
+    """Returns whether a head or a protocol is added. Other changes, such as revoking a network's
+    access, must not be refused because a standby head lacks a package."""
+
+    def needs(volume: Volume) -> set[str]:
+        share = volume.serving and volume.serving.share
+        return {*(f"head {head}" for head in volume.standby), *(share.protocols if share else ())}
+
+    return not needs(new) <= needs(old)
+
+
+def _changed_networks(
+    volume: Volume, share: Share, request: requests.SetShare
+) -> tuple[NfsNetwork, ...]:
+    kept = {
+        each.network: each
+        for each in (share.nfs if request.nfs is None else _networks(request.nfs))
+    }
+    check_network_count(len(request.remove_nfs))
+    for network in dict.fromkeys(map(nfs_network, request.remove_nfs)):
+        if kept.pop(network, None) is None:
+            raise NotFoundError(
+                f"share {volume.name} has no NFS network {network}",
+                hint=f"`vastskyctl share show {volume.name}` lists its networks",
+            )
+    added = _networks(request.add_nfs)
+    replaced = {each.network for each in added}
+    return _in_order([*added, *(each for each in kept.values() if each.network not in replaced)])
+
+
+def _networks(wanted: tuple[NfsAccess, ...]) -> tuple[NfsNetwork, ...]:
+    check_network_count(len(wanted))
+    return _in_order(
+        NfsNetwork(
+            network=nfs_network(each.network),
+            read_only=each.read_only,
+            root_squash=each.root_squash,
+        )
+        for each in wanted
+    )
+
+
+def _in_order(networks: Iterable[NfsNetwork]) -> tuple[NfsNetwork, ...]:
+    """Sorts the longest prefix first, because the NFS server uses the first match (exports(5))."""
+    return tuple(
+        sorted(networks, key=lambda each: (-int(each.network.partition("/")[2]), each.network))
+    )
+
+
+def _check(name: str, address: str, share: Share) -> None:
+    check_share(name, share)
+    if not share.protocols:
+        raise InvalidError(
+            "a share needs NFS, SMB or both",
+            hint="use --nfs NETWORK or --smb; `vastskyctl share delete --keep-volume` removes a"
+            " share",
+        )
+    version = ipaddress.ip_interface(address).version
+    for each in share.nfs:
+        if ipaddress.ip_network(each.network).version != version:
+            raise InvalidError(
+                f"clients in {each.network} cannot reach the IPv{version} address {address}",
+                hint=f"use IPv{version} networks",
+            )
+
+
+def _summary(address: str, share: Share) -> str:
+    parts = [f"address {address}"]
+    if share.nfs:
+        networks = (nfs_text(each.network, each.read_only, each.root_squash) for each in share.nfs)
+        parts.append(f"NFS for {' '.join(networks)}")
+    return "; ".join([*parts, "SMB"] if share.smb else parts)
+
+
+def unshare_volume(context: PlanningContext, request: requests.UnshareVolume) -> None:
+    _remove_share(context, find_share(context, request.volume)[0])
+
+
+def delete_share(context: PlanningContext, request: requests.DeleteShare) -> Job:
+    """Removes the share, starts detaching its volume, and returns the job that deletes it."""
+    volume = context.records.volume(request.volume)
+    for job in context.running_jobs(JobKind.DELETE, subject=volume.id):
+        return job
+    find_share(context, volume.id)
+    check_no_clones(context, volume)
+    attachment = volume.user_attachment()
+    if attachment is not None and not context.node_status[attachment.head].online:
+        raise UnreachableError(
+            f"share {volume.name} cannot be deleted now: its head {attachment.head} is unreachable",
+            hint=unreachable_hint(attachment.head),
+        )
+    _remove_share(context, volume)
+    if attachment is not None:
+        detach_volume(context, requests.DetachVolume(volume=volume.id))
+    return context.start_job(JobKind.DELETE, volume.id, volume.name)
+
+
+def _remove_share(context: PlanningContext, volume: Volume) -> None:
+    context.records.put(msgspec.structs.replace(volume, serving=None))
+    context.event(Severity.INFO, "share-removed", volume.id, f"share {volume.name} is removed")

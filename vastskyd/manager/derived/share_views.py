@@ -1,0 +1,57 @@
+"""Builds the views of shares."""
+
+from vastskyd.manager.derived.health import volume_health
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.services import service_report, service_state
+from vastskyd.manager.state.shares import find_share, is_share
+from vastskyd.model.api.paging import page
+from vastskyd.model.api.requests import ListShares
+from vastskyd.model.api.views import NfsAccess, ShareList, ShareUserView, ShareView
+from vastskyd.model.cluster.records import Volume, VolumeState
+from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.state.reported_state import ServiceReport
+
+
+def list_shares(context: PlanningContext, request: ListShares) -> ShareList:
+    if request.share:
+        volumes = [find_share(context, request.share)[0]]
+    else:
+        volumes = [volume for volume in context.records.volumes.values() if is_share(volume)]
+    shown, next_page = page(volumes, lambda volume: volume.name, request)
+    return ShareList(shares=tuple(_view(context, volume) for volume in shown), next=next_page)
+
+
+def _view(context: PlanningContext, volume: Volume) -> ShareView:
+    _, serving, share = find_share(context, volume.id)
+    attachment = volume.user_attachment()
+    head = "" if attachment is None else attachment.head
+    report = service_report(context, volume) or ServiceReport()
+    health, why = volume_health(context, volume)
+    state, message = service_state(context, volume), report.problem
+    if volume.state is VolumeState.CREATING:
+        state, message = ServiceState.STARTING, "its volume is being created"
+    elif attachment is None:
+        message = "its volume is detached"
+    return ShareView(
+        id=volume.id,
+        name=volume.name,
+        size_bytes=volume.size_bytes,
+        health=health.value,
+        state=state,
+        message=message or why,
+        address=serving.address,
+        gateway=serving.gateway,
+        head=head,
+        standby=tuple(each for each in volume.standby if each != head),
+        nfs=tuple(
+            NfsAccess(network=each.network, read_only=each.read_only, root_squash=each.root_squash)
+            for each in share.nfs
+        ),
+        smb=share.smb,
+        users=tuple(ShareUserView(name=user.name, uid=user.uid) for user in share.users),
+        clients=report.clients,
+        nfs_source=(f"[{serving.ip}]:/" if ":" in serving.ip else f"{serving.ip}:/")
+        if share.nfs
+        else "",
+        smb_source=f"//{serving.ip}/{volume.name}" if share.smb else "",
+    )

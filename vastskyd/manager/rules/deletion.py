@@ -1,0 +1,44 @@
+"""Deletes the records of detached volumes."""
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.errors import BusyError, ConflictError
+
+
+def delete_detached(context: PlanningContext, volume: Volume) -> None:
+    """Deletes the volume, and fails the jobs that were working on it."""
+    drop_volume(context, volume)
+    for job in context.running_jobs(
+        JobKind.CREATE,
+        JobKind.REBUILD,
+        JobKind.SCRUB,
+        JobKind.CHANGE,
+        JobKind.GROW,
+        JobKind.SNAPSHOT,
+        JobKind.CLONE,
+        subject=volume.id,
+    ):
+        context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))
+    context.event(Severity.INFO, "volume-deleted", volume.id, f"volume {volume.name} is deleted")
+
+
+def check_no_clones(context: PlanningContext, volume: Volume) -> None:
+    """Raises BusyError if clones are still being copied from the volume."""
+    sources = () if volume.pool is None else volume.pool.clones
+    clones = [context.records.volumes.get(each.clone) for each in sources]
+    names = [clone.name for clone in clones if clone is not None]
+    if names:
+        raise BusyError(
+            f"volume {volume.name} is still needed by its clones: {', '.join(names)}",
+            hint="wait until they are copied, which `vastskyctl job list --running` shows, or"
+            " delete them",
+        )
+
+
+def drop_volume(context: PlanningContext, volume: Volume) -> None:
+    """Deletes the volume's record. Its storage hosts wipe the extents and then free them."""
+    for segment in volume.all_segments():
+        for leg in segment.all_legs():
+            context.release_extent(leg.extent)
+    context.records.delete(volume)

@@ -1,0 +1,116 @@
+"""Drives the jobs that start, change and delete shares."""
+
+from vastskyd.manager.rules.attachment import attach_on, next_standby
+from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.services import service_report, service_state
+from vastskyd.manager.state.shares import is_share
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.records import AttachmentState, Volume, VolumeState
+from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.errors import (
+    BusyError,
+    ConflictError,
+    DeviceError,
+    UnreachableError,
+    VastskyError,
+    from_code,
+)
+from vastskyd.model.ids import VolumeId
+
+_KINDS = (JobKind.SHARE, JobKind.DELETE)
+
+
+def start_share_job(context: PlanningContext, volume: Volume, total_bytes: int = 0) -> Job:
+    """Returns the job that ends when the share is served with its current settings. It has ended
+    already if the volume is detached."""
+    running = context.running_jobs(JobKind.SHARE, subject=volume.id)
+    job = next(iter(running), None) or context.start_job(
+        JobKind.SHARE, volume.id, volume.name, total_bytes
+    )
+    if _is_stopped(volume):
+        context.end_job(job, f"share {volume.name} is changed, and starts when it is attached")
+    return context.records.jobs[job.id]
+
+
+def attach_new_share(context: PlanningContext, volume: Volume) -> None:
+    """Attaches a volume that has just become available, if it is a share. If all of its heads have
+    failed meanwhile, it waits for them."""
+    if is_share(volume) and volume.standby:
+        attach_on(context, volume, next_standby(context, volume) or volume.standby[0])
+
+
+def follow_shares(context: PlanningContext) -> None:
+    for job in list(context.records.jobs.values()):
+        if job.state is not JobState.RUNNING or job.kind not in _KINDS:
+            continue
+        volume = context.records.volumes.get(VolumeId(job.subject))
+        try:
+            if volume is None:
+                context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
+            elif job.kind is JobKind.SHARE:
+                _follow_start(context, job, volume)
+            else:
+                _follow_deletion(context, job, volume)
+        except VastskyError as error:
+            context.fail_job(job, error)
+
+
+def _is_stopped(volume: Volume) -> bool:
+    on = volume.user_attachment()
+    if on is None:
+        return volume.state is not VolumeState.CREATING
+    is_leaving = on.state is AttachmentState.DETACHING and on.then is None
+    return is_leaving or on.state is AttachmentState.UNFENCED
+
+
+def _follow_start(context: PlanningContext, job: Job, volume: Volume) -> None:
+    """Ends the job, or raises its error. The head keeps trying after the job has failed."""
+    if not is_share(volume):
+        raise ConflictError(f"share {volume.name} was removed")
+    on = volume.user_attachment()
+    if _is_stopped(volume):
+        raise ConflictError(
+            f"volume {volume.name} was detached",
+            hint=f"to start the share: `vastskyctl volume attach {volume.name} HEAD`",
+        )
+    if on is None:
+        return
+    head, report = context.node_status[on.head], service_report(context, volume)
+    state = service_state(context, volume)
+    if state is ServiceState.SERVING:
+        context.end_job(job, f"share {volume.name} is served by {on.head}")
+    elif state is ServiceState.FAILED and report is not None and head.current:
+        raise DeviceError(
+            f"{on.head} cannot serve it: {report.problem}",
+            hint=f"the settings are stored, and {on.head} keeps trying. Remove the cause, or use"
+            f" `vastskyctl share set {volume.name}` or `vastskyctl share delete {volume.name}`",
+        )
+    elif state is ServiceState.STARTING and report is not None:
+        return  # the head limits the time of its steps; checking a file system can take long
+    elif context.job_waited_s(job, f"{on.epoch} {state}") >= context.policy.attach_timeout_s:
+        raise UnreachableError(
+            f"volume {volume.name} is not available on {on.head}",
+            hint="the settings are stored, and take effect when it is;"
+            f" `vastskyctl share show {volume.name}` shows the cause",
+        )
+
+
+def _follow_deletion(context: PlanningContext, job: Job, volume: Volume) -> None:
+    """Deletes the volume of a removed share once it is detached, or raises the job's error."""
+    if context.running_jobs(JobKind.DETACH, subject=volume.id):
+        return
+    hint = (
+        "the share is removed, but its volume remains; when it is not in use, run `vastskyctl"
+        f" volume detach {volume.name}` and `vastskyctl volume delete {volume.name}`"
+    )
+    if volume.user_attachment() is not None:
+        jobs = (each for each in context.records.jobs.values() if each.subject == volume.id)
+        detaches = (each for each in jobs if each.kind is JobKind.DETACH)
+        last = max(detaches, key=lambda each: each.ended_s, default=None)
+        if last is not None and last.state is JobState.FAILED:
+            raise from_code(last.error_code, last.message, hint)
+        raise BusyError(f"volume {volume.name} was attached again", hint=hint)
+    check_no_clones(context, volume)
+    delete_detached(context, volume)
+    context.end_job(job, f"share {volume.name} and its volume are deleted")

@@ -1,0 +1,123 @@
+"""Defines the requests about shares: volumes that are served over NFS or SMB."""
+
+from vastskyd.model.api.requests.base import ChangeRequest, Paged
+from vastskyd.model.api.views.shares import NfsAccess
+from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout, Transport
+from vastskyd.model.ids import NodeId
+
+
+class ListShares(Paged):
+    """Lists shares by name."""
+
+    share: str = ""
+    """Select the share with this name or volume id."""
+
+
+class NewShare(ChangeRequest, kw_only=True):
+    """Base of the requests that start a share. It needs `nfs`, `smb` or both."""
+
+    address: str
+    """The floating IP address that clients mount, with its prefix length, such as `192.0.2.10/24`.
+    All of the share's heads need an interface in that network."""
+    nfs: tuple[NfsAccess, ...] = ()
+    """The networks that may mount the share over NFS. API: Each has `network`, and optionally
+    `read_only` and `root_squash`."""
+    smb: bool = False
+    """Serve the share to its users over SMB."""
+    gateway: str = ""
+    """The router for clients in other networks, if it is not the head's gateway in that network."""
+    head: str = ""
+    """The node that serves the share. API: Empty for the volume's head, or else the suitable head
+    with the fewest volumes."""
+    standby: tuple[NodeId, ...] | None = None
+    """Heads to fail over to, in order of preference. API: Omit it for the volume's standby heads,
+    or else up to two suitable heads. An empty list disables failover."""
+
+
+class CreateShare(NewShare):
+    """Creates a volume with an ext4 file system, and shares it."""
+
+    name: str
+    """The name of the share and of its volume."""
+    size_bytes: int
+    """The size in bytes: at least 8 MiB, rounded up to a whole MiB."""
+    copies: int = 2
+    """The number of copies (replicas), each on a different host or disk."""
+    layout: Layout = DEFAULT_LAYOUT
+    """How the copies are mirrored, as for a volume."""
+    transport: Transport | None = None
+    """The protocol that heads use to reach remote legs. Omit it for the cluster's default."""
+    thin: bool = False
+    """Use thin provisioning: allocate part of the size now, and more as data is written."""
+
+
+class ShareVolume(NewShare):
+    """Shares a volume that has a file system, and attaches it if necessary."""
+
+    volume: str
+
+
+class SetShare(ChangeRequest):
+    """Changes a share. Omitted settings stay unchanged."""
+
+    volume: str
+    nfs: tuple[NfsAccess, ...] | None = None
+    """Replace all NFS networks. An empty list turns NFS off."""
+    add_nfs: tuple[NfsAccess, ...] = ()
+    """Add NFS networks, or change their options."""
+    remove_nfs: tuple[str, ...] = ()
+    """Remove an NFS network."""
+    smb: bool | None = None
+    """Turn SMB on or off. The users are kept."""
+    address: str = ""
+    """A new floating IP address with its prefix length. Clients must mount the share again."""
+    gateway: str | None = None
+    """The router for clients in other networks; empty for the head's gateway in that network."""
+    standby: tuple[NodeId, ...] | None = None
+    """Heads to fail over to, in order of preference. Replaces the current list."""
+
+
+class UnshareVolume(ChangeRequest):
+    """Removes a share and its users, and keeps its volume."""
+
+    volume: str
+
+
+class DeleteShare(ChangeRequest):
+    """Removes a share, and detaches and deletes its volume."""
+
+    volume: str
+
+
+class PasswordRequest(ChangeRequest):
+    """Base of the requests that contain a password. They take no idempotency key, because the
+    manager would store a digest of the password."""
+
+    volume: str
+    user: str
+    """The user's name, which is not case-sensitive."""
+    password: str
+    """1 to 127 characters. Only its NT hash is stored."""
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}(volume={self.volume!r}, user={self.user!r})"
+
+
+class AddShareUser(PasswordRequest):
+    """Adds an SMB user to a share."""
+
+    uid: int | None = None
+    """The numeric owner of the user's files, as NFS clients see it. API: Omit it for a number that
+    is derived from the name."""
+
+
+class SetSharePassword(PasswordRequest):
+    """Changes the password of a share's user."""
+
+
+class RemoveShareUser(ChangeRequest):
+    """Removes an SMB user from a share. The user's files stay."""
+
+    volume: str
+    user: str
+    """The user's name, which is not case-sensitive."""

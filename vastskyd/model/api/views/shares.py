@@ -1,0 +1,78 @@
+"""Defines the views of shares. They contain no password hashes."""
+
+from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.record import Record
+
+
+class NfsAccess(Record):
+    """A network whose clients may mount a share over NFS."""
+
+    network: str
+    """An IP network such as `192.0.2.0/24`. The longest matching prefix applies to a client."""
+    read_only: bool = False
+    """Whether its clients may only read."""
+    root_squash: bool = True
+    """Whether root on its clients is mapped to the user `nobody`."""
+
+
+class ShareUserView(Record):
+    """An SMB user of a share."""
+
+    name: str
+    """The user's name, in lower case."""
+    uid: int
+    """The numeric owner of the user's files."""
+
+
+class ShareUserList(Record):
+    """The SMB users of a share."""
+
+    users: tuple[ShareUserView, ...]
+    """The users, sorted by name."""
+
+
+class ShareView(Record):
+    """A volume that is served over NFS or SMB."""
+
+    id: VolumeId
+    """The id of the share's volume."""
+    name: str
+    """The name of the share and of its volume."""
+    size_bytes: int
+    """The size of the volume."""
+    health: str
+    """The health of the volume, as in VolumeView."""
+    state: ServiceState
+    """Whether clients are served, as in ServiceView."""
+    message: str
+    """Why the share is not serving, or its volume is unhealthy; otherwise empty."""
+    address: str
+    """The floating address with its prefix length."""
+    gateway: str
+    """The router for clients in other networks; empty for the head's gateway."""
+    head: str
+    """The node that has the volume; empty if it is detached."""
+    standby: tuple[NodeId, ...]
+    """The other heads that can take over, in order of preference."""
+    nfs: tuple[NfsAccess, ...]
+    """The networks that may use NFS; empty if NFS is off."""
+    smb: bool
+    """Whether SMB is on."""
+    users: tuple[ShareUserView, ...]
+    """The SMB users, sorted by name."""
+    clients: int
+    """The number of client addresses that have a TCP connection to the share."""
+    nfs_source: str
+    """What NFS clients mount, such as `192.0.2.10:/`; empty if NFS is off."""
+    smb_source: str
+    """What SMB clients mount, such as `//192.0.2.10/docs`; empty if SMB is off."""
+
+
+class ShareList(Record):
+    """A page of shares."""
+
+    shares: tuple[ShareView, ...]
+    """The shares, sorted by name."""
+    next: str = ""
+    """The token of the next page; empty on the last page."""
