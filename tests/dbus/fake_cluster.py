@@ -288,6 +288,7 @@ class FakeCluster:
             requests.SetCopiesApart: requests.Done,
             requests.SetClusterTransport: requests.Done,
             requests.ServeVolume: lambda: SERVED,
+            requests.ServeMount: requests.Done,
             requests.StopServing: requests.Done,
             requests.ListShares: lambda: views.ShareList(shares=(self.share,)),
             requests.UnshareVolume: requests.Done,

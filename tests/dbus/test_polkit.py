@@ -113,6 +113,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "SetSnapshotSchedule", "dxa{sv}", [3600.0, 24, {}], "change-volume", DATA),
     (VOLUME, "AttachSnapshot", "sa{sv}", ["monday", {}], "attach-volume", DATA),
     (VOLUME, "DetachSnapshot", "sa{sv}", ["monday", {}], "attach-volume", DATA),
+    (VOLUME, "ServeMount", "a{sv}", [{}], "change-volume", DATA),
     (VOLUME, "Share", "sa{sv}", ["192.0.2.10/24", {"smb": TRUE}], "manage-shares", DATA),
     (VOLUME, "SetShare", "a{sv}", [{"smb": TRUE}], "manage-shares", DATA),
     (VOLUME, "Unshare", "a{sv}", [{}], "manage-shares", DATA),
