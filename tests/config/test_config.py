@@ -97,6 +97,9 @@ data_encryption = "none"
 listen = ["10.0.1.7"]
 port = 8891
 allow = ["10.0.1.0/24"]
+[serve]
+units = ["my-db@main.service"]
+
 [metrics]
 listen = ["10.0.1.7"]
 port = 8895
@@ -213,6 +216,7 @@ ONE: list[tuple[str, str]] = [
     ("heartbeat_s = 1", "1: there is no option heartbeat_s; write heartbeat_s below [timeouts]"),
     ("[scrub]\nport = 1", "2: there is no option scrub.port; write port above the first table"),
     ("intervall_h = 1", "1: there is no option intervall_h; did you mean scrub.interval_h?"),
+    ('[serve]\nunits = ["db"]', '2: serve.units cannot be ["db"]; write a list of at most 256'),
     ("[metrics]\nprot = 1", "2: there is no option metrics.prot; did you mean metrics.port?"),
     ('[xmlrpc]\nalow = ["x"]', "2: there is no option xmlrpc.alow; did you mean xmlrpc.allow?"),
     ('[metrics]\nlisten = ["x"]', '2: metrics.listen cannot be ["x"]; write a list'),
@@ -389,7 +393,14 @@ def test_the_shipped_example_documents_every_option_with_its_default(tmp_path: P
     reading = read(path)
     assert not reading.mistakes
     assert set(reading.origins) == set(EFFECTS)
-    shown_as_examples = {"roles", "addresses", "auto_enroll", "xmlrpc.listen", "metrics.listen"}
+    shown_as_examples = {
+        "roles",
+        "addresses",
+        "auto_enroll",
+        "xmlrpc.listen",
+        "metrics.listen",
+        "serve.units",
+    }
     for key in set(EFFECTS) - shown_as_examples:
         assert reading.config.value_of(key) == Config().value_of(key), key
 

@@ -16,10 +16,15 @@ from dataclasses import dataclass, field
 from itertools import count, takewhile
 from multiprocessing import get_context
 
-from tests.sim import clone_storm, lossy_storm, season, storm
+from tests.sim import clone_storm, lossy_storm, season, served_storm, storm
 from tests.sim.season import Mode
 
-STORMS = {"storm": storm.run, "lossy": lossy_storm.run, "clones": clone_storm.run}
+STORMS = {
+    "storm": storm.run,
+    "lossy": lossy_storm.run,
+    "clones": clone_storm.run,
+    "served": served_storm.run,
+}
 """In "lossy" ones the manager's records are lost, too."""
 MODES = (Mode.SAFETY.value, Mode.LIVENESS.value, *STORMS)
 STORM_HOURS = 0.12

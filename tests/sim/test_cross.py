@@ -20,6 +20,8 @@ SAMPLE = {
     "two-hosts/healthy/grow": DONE,
     "two-hosts/served/clone": DONE,
     "two-hosts/served/rollback": DONE,
+    "two-hosts/mounted/maintain-head": DONE,
+    "two-hosts/host-down-with-mount/serve-mount": DONE,
     "two-hosts/changing-transport/maintain-head": DONE,
     "two-hosts/host-down/maintain-head": WAITS,
     "two-hosts/host-down/grow": REFUSED,

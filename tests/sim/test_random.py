@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.sim import clone_storm, lossy_storm, storm
+from tests.sim import clone_storm, lossy_storm, served_storm, storm
 from tests.tiers import long_except
 
 
@@ -29,6 +29,15 @@ def test_clones_match_their_sources(seed: int) -> None:
         clone_storm.run(seed)
     except Exception as error:
         said = f"seed {seed} (python -m tests.sim --mode clones --only {seed}): {error}"
+        raise AssertionError(said) from error
+
+
+@pytest.mark.parametrize("seed", long_except(range(1, 13), 1))
+def test_services_follow_their_volumes(seed: int) -> None:
+    try:
+        served_storm.run(seed)
+    except Exception as error:
+        said = f"seed {seed} (python -m tests.sim --mode served --only {seed}): {error}"
         raise AssertionError(said) from error
 
 

@@ -10,6 +10,7 @@ import msgspec
 
 from vastskyd.model.cluster.network import ADDRESSES_MAX, PORT_MAX, own_address, parse_network
 from vastskyd.model.cluster.records import Encryption, Role
+from vastskyd.model.cluster.serving import UNIT_PATTERN
 from vastskyd.model.record import Record
 from vastskyd.model.units import GIB, TIB, parse_size
 
@@ -47,6 +48,8 @@ ALLOWED_VALUES: dict[str, str] = {
     "smart.forget_d": "days from 1 to 3650",
     "placement.segment_max": 'a size from "1G" to "16T"',
     "placement.data_encryption": '"tls" or "none"',
+    "serve.units": "a list of at most 256 names of systemd services, each once, as in"
+    ' units = ["my-db.service"]',
     "xmlrpc.listen": "a list of this host's own IP addresses, at most 4, each once, as in"
     ' listen = ["127.0.0.1"]',
     "xmlrpc.port": "a TCP port from 1 to 65535",
@@ -56,7 +59,7 @@ ALLOWED_VALUES: dict[str, str] = {
     "metrics.port": "a TCP port from 1 to 65535",
     "metrics.allow": "a list of at most 64 networks",
 }
-TABLES = ("timeouts", "rebuild", "scrub", "smart", "placement", "xmlrpc", "metrics")
+TABLES = ("timeouts", "rebuild", "scrub", "smart", "placement", "serve", "xmlrpc", "metrics")
 ALLOWED_VALUES |= {table: f"a table: [{table}]" for table in TABLES}
 
 
@@ -89,6 +92,7 @@ _WarnFrom = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
 _Directory = Annotated[str, msgspec.Meta(pattern=r"\A/[^\0]*\Z")]
 # /dev/sd* is refused: after the next boot, such a name may be another disk's.
 _DiskPattern = Annotated[str, msgspec.Meta(pattern=r"\A/dev/disk/by-(id|path)/[^/\s]+\Z")]
+_Unit = Annotated[str, msgspec.Meta(pattern=UNIT_PATTERN)]
 
 
 class Timeouts(Record):
@@ -142,6 +146,13 @@ class Placement(Record):
         return parse_size(self.segment_max)
 
 
+class Serve(Record):
+    """The systemd services that may follow a volume on this head. Without this list, whoever may
+    serve a volume could start any unit as root."""
+
+    units: Annotated[tuple[_Unit, ...], msgspec.Meta(max_length=256)] = ()
+
+
 class XmlRpc(Record):
     """Where VastSky's XML-RPC interface is served, and to whom. Callers are not authenticated."""
 
@@ -176,6 +187,7 @@ class Config(Record):
     scrub: Scrub = Scrub()
     smart: Smart = Smart()
     placement: Placement = Placement()
+    serve: Serve = Serve()
     xmlrpc: XmlRpc = XmlRpc()
     metrics: Metrics = Metrics()
 
@@ -212,6 +224,7 @@ CHECKS: dict[str, Callable[[Config], bool]] = {
     "placement.segment_max": lambda config: (
         GIB <= config.placement.segment_max_bytes <= SEGMENT_MAX_MOST_BYTES
     ),
+    "serve.units": lambda config: _are_different(config.serve.units),
     "xmlrpc.listen": lambda config: _are_different(
         [own_address(each) for each in config.xmlrpc.listen]
     ),

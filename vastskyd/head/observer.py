@@ -142,6 +142,7 @@ def _combine(shown: _Shown) -> ObservedDevices:
     volumes: dict[VolumeId, ObservedVolume] = {}
     stale_devices: list[ObservedVolume] = []
     snapshots: dict[VolumeId, dict[int, str]] = {}
+    snapshot_devices: dict[str, str] = {}
     for device in shown.devices:
         extent = parse_extent_uuid(device.uuid)
         if extent is not None:
@@ -157,6 +158,7 @@ def _combine(shown: _Shown) -> ObservedDevices:
                 stale_devices.append(_volume(of_volume, device))
             else:
                 snapshots.setdefault(snapshot.volume, {})[snapshot.device] = device.name
+                snapshot_devices[device.name] = device.device
         elif (leg := LegName.parse(device.uuid)) is not None and device.uuid in shown.legs:
             legs[leg.extent] = _leg(leg, device, shown.legs[device.uuid])
     mirrors = {
@@ -179,6 +181,7 @@ def _combine(shown: _Shown) -> ObservedDevices:
         {name.volume: ObservedPool(name, status) for name, status in shown.pools.items()},
         snapshots,
         _clone_sources(shown.devices),
+        snapshot_devices,
     )
 
 

@@ -41,13 +41,15 @@ from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
-from vastskyd.model.state.reported_state import HeadReportedState, VolumeCondition
+from vastskyd.model.state.reported_state import HeadReportedState, VolumeCondition, VolumeStatus
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
 
+# The default of the setting `timeouts.dead_after_s`.
+DEAD_AFTER_S = 6.0
 # The interval between passes while actions are running.
 _TICK_S = 1.0
 # Clocks are rounded, and a pause of zero would repeat the pass at once.
@@ -77,7 +79,7 @@ class _Settled(msgspec.Struct, frozen=True):
 
 class HeadRole:
     """Runs the volumes of this host. Its vastskyd listens on `addresses` and `port`. `changed` is
-    called when something has finished in the background."""
+    called when something has finished in the background. `dead_after_s` is as in VolumeServer."""
 
     def __init__(
         self,
@@ -89,6 +91,7 @@ class HeadRole:
         clock: Clock,
         leg_timeout_s: float,
         changed: Callable[[], None],
+        dead_after_s: float = DEAD_AFTER_S,
     ) -> None:
         self._node = node
         self._kernel = kernel
@@ -98,7 +101,7 @@ class HeadRole:
         self._monitor = LegMonitor(leg_timeout_s)
         self._resyncs = ResyncCounters(kernel.dm)
         self._scrubber = Scrubber(kernel.md, clock, changed)
-        self._server = VolumeServer(kernel.volume_target, clock, changed)
+        self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._unsettle)
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)
         self._connections = Connections(addresses, port, kernel.initiator, peers, clock, changed)
@@ -119,6 +122,16 @@ class HeadRole:
         self._monitor.leg_timeout_s = leg_timeout_s
         self._changed()
 
+    def set_allowed_units(self, units: tuple[str, ...]) -> None:
+        self._server.allowed_units = units
+        self._unsettle()
+
+    def _unsettle(self) -> None:
+        """Requests a full pass, after a change that neither the devices nor the desired state
+        show."""
+        self._settled = None
+        self._changed()
+
     async def stop(self) -> None:
         """Stops the background tasks. Volumes stay in use."""
         tasks = [act.task for act in self._acts.values()] + list(self._background.values())
@@ -132,7 +145,7 @@ class HeadRole:
 
     @property
     def problems(self) -> dict[str, str]:
-        return {"volumes are not served by iSCSI": "; ".join(self._server.problems)}
+        return self._server.problems()
 
     def disks_changed(self) -> None:
         """Does nothing: a head gets its legs from the desired state."""
@@ -146,7 +159,8 @@ class HeadRole:
         if self._acts or self._background or self._scrubber.busy or self._copies:
             return min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
-        left_s = min(self._waits.next_s(now_s), self._monitor.next_s(now_s)) - now_s
+        timers = (self._waits, self._monitor, self._server)
+        left_s = min(each.next_s(now_s) for each in timers) - now_s
         return min(most_s, max(_REST_MIN_S, left_s))
 
     async def converge(
@@ -180,6 +194,7 @@ class HeadRole:
             or bool(copy_progress(observed))
         )
         await self._throttle.adjust(desired, observed, self._clock.monotonic_s())
+        await self._server.check_packages()
         settled, self._settled = self._settled, None
         if (
             settled is not None
@@ -195,6 +210,7 @@ class HeadRole:
         for leg in seen.revive:
             self._revive(leg)
         plans = self._plans(desired, observed, seen.failures)
+        self._server.look(desired, observed, plans)
         for volume, plan in plans.items():
             self._begin(volume, plan.actions, revision)
             if volume in busy:
@@ -202,7 +218,6 @@ class HeadRole:
         self._clear_orphans(desired, observed, seen.failures, revision)
         await self._set_rates(desired, observed)
         self._scrubber.look(desired, observed)
-        self._server.look(desired, observed)
         statuses = {}
         for volume, plan in plans.items():
             if plan.status is not None:
@@ -210,11 +225,23 @@ class HeadRole:
                     await self._resyncs.add_counts(plan.status)
                 )
         decided = min([revision, *(act.revision for act in busy.values())])
-        report = HeadReportedState(volumes=tuple(statuses[volume] for volume in sorted(statuses)))
+        report = self._report(desired, statuses)
         foreign = observed.stale_devices or not plans.keys() >= set(observed.volume_ids())
         if self._rests and not foreign and all(_is_done(plan) for plan in plans.values()):
             self._settled = _Settled(desired, observed, report)
         return report, decided
+
+    def _report(
+        self, desired: HeadDesiredState, statuses: Mapping[VolumeId, VolumeStatus]
+    ) -> HeadReportedState:
+        specs = {spec.id: spec for spec in desired.volumes}
+        return HeadReportedState(
+            volumes=tuple(
+                self._server.with_report(specs[v], statuses[v]) for v in sorted(statuses)
+            ),
+            missing_packages=self._server.missing_packages,
+            allowed_units=self._server.allowed_units,
+        )
 
     @property
     def _rests(self) -> bool:
@@ -420,7 +447,9 @@ class HeadRole:
         """Removes the volume's device, or a snapshot's, unless it is in use. Returns whether the
         device or its users have changed."""
         if isinstance(action, UnmapSnapshot):
-            users = await self._kernel.dm.holders(action.dm_name)
+            if self._server.releases_versions(volume):
+                return False
+            users = () if action.force else await self._kernel.dm.holders(action.dm_name)
             before, self._snapshot_users[volume] = self._snapshot_users.get(volume, ()), users
             if users:
                 return users != before
@@ -430,7 +459,7 @@ class HeadRole:
         try:
             if not action.force:
                 machines = await self._server.users(volume)
-                if not machines and await self._server.is_stopping(volume):
+                if not machines and self._server.is_stopping(volume):
                     return False
                 self._users[volume] = machines or await self._kernel.dm.holders(action.dm_name)
                 if self._users[volume]:

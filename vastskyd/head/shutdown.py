@@ -3,9 +3,10 @@
 A leg without a path queues I/O until vastskyd stops that. Without vastskyd, the host's final
 `sync`, its unmounts and the kernel's stopping of arrays would wait for ever.
 
-Unused volumes are removed cleanly. A volume in use whose I/O is queued, or whose writes wait for
-the manager, is removed like a fenced one, so that no program relies on a write that only some legs
-have. A working volume in use is left alone: it is unmounted later.
+Served volumes are stopped first. Unused volumes are removed cleanly. A volume in use whose I/O is
+queued, or whose writes wait for the manager, is removed like a fenced one, so that no program
+relies on a write that only some legs have. A working volume in use is left alone: it is unmounted
+later.
 """
 
 import asyncio
@@ -43,6 +44,7 @@ class HeadShutdown:
         self._kernel = kernel
         self._clock = clock
         self._busy: dict[VolumeId, asyncio.Task[None]] = {}
+        self._stops: dict[VolumeId, asyncio.Task[bool]] = {}
 
     async def run(self) -> None:
         """Removes volumes until none is left to wait for, or AT_MOST_S have passed."""
@@ -55,12 +57,13 @@ class HeadShutdown:
         except TimeoutError:
             log.error("some volumes could not be removed; the shutdown continues")
         finally:
-            for task in self._busy.values():
+            tasks = (*self._busy.values(), *self._stops.values())
+            for task in tasks:
                 task.cancel()
-            await asyncio.gather(*self._busy.values(), return_exceptions=True)
+            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _stop_serving(self) -> None:
-        """Closes the sessions of external iSCSI initiators, since nothing else would."""
+        """Begins to stop the served volumes. An unmount may wait until queued I/O has failed."""
         try:
             served = await self._kernel.volume_target.served()
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
@@ -68,19 +71,23 @@ class HeadShutdown:
             return
         for volume in served:
             what = f"serving volume {volume.volume}"
-            await self._tried(what, self._kernel.volume_target.stop(volume))
+            stop = self._tried(what, self._kernel.volume_target.stop(volume))
+            self._stops[volume.volume] = asyncio.create_task(stop)
 
     async def _look(self, after_s: float) -> bool:
         """Starts the next actions of each volume. Returns whether anything is left to wait for. A
         volume whose kernel call hangs does not delay others."""
+        stopping = {volume for volume, task in self._stops.items() if not task.done()}
         try:
             observed = await observe(self._kernel)
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             log.error("%s", as_vastsky_error("list the volumes' devices", raised).message)
             return True
         self._busy = {volume: task for volume, task in self._busy.items() if not task.done()}
-        waiting = bool(self._busy)
+        waiting = bool(self._busy or stopping)
         for volume in observed.volume_ids():
+            if volume in stopping and after_s <= GENTLY_S:
+                continue
             actions = next_actions(volume, observed, forced=after_s > GENTLY_S)
             waiting |= bool(actions)
             if actions and volume not in self._busy:

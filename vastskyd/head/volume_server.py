@@ -1,126 +1,207 @@
-"""Serves a head's volumes over iSCSI to external initiators, according to the desired state."""
+"""Serves a head's volumes to clients outside the cluster, according to the desired state."""
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+import math
+from collections.abc import Callable, Mapping
 
+import msgspec
+
+from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.head.planning.serving import ServiceGoal, service_goal
+from vastskyd.head.volume_services import VolumeServices, retry_delay_s
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
+from vastskyd.model.state.reported_state import (
+    LegCondition,
+    ServiceReport,
+    VolumeCondition,
+    VolumeStatus,
+)
 from vastskyd.ports.host import Clock
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume, VolumeTarget
 
 log = logging.getLogger(__name__)
 
-_AGAIN_S = 5.0
+_PACKAGES_AGAIN_S = 4.0
+# A leg is also held for a moment before the head drops it, although a quorum remains.
+_HELD_MIN_S = 1.0
 
-_Wanted = Mapping[VolumeId, ServedVolume]
+
+class _Stall(msgspec.Struct, frozen=True):
+    """Since when a volume's writes have waited for a leg, and since when for the manager."""
+
+    since_s: float
+    held_since_s: float = math.inf
 
 
 class VolumeServer:
-    """Reconciles the iSCSI targets with the desired state in the background, and then calls
-    `changed`. `problems` says why volumes are not served.
-    """
+    """Gives each served volume its goal. `changed` is called when something that it reports has
+    changed. An address is withdrawn when writes have waited for `dead_after_s`."""
 
-    def __init__(self, target: VolumeTarget, clock: Clock, changed: Callable[[], None]) -> None:
+    def __init__(
+        self, target: VolumeTarget, clock: Clock, dead_after_s: float, changed: Callable[[], None]
+    ) -> None:
         self._target = target
         self._clock = clock
+        self._dead_after_s = dead_after_s
         self._changed = changed
-        self._done: tuple[_Wanted, frozenset[VolumeId]] | None = None
-        self._task: asyncio.Task[None] | None = None
-        self._tried_s = float("-inf")
-        self.problems: tuple[str, ...] = ()
+        self._specs: dict[VolumeId, VolumeSpec] = {}
+        self._services: dict[VolumeId, VolumeServices] = {}
+        self._stalls: dict[VolumeId, _Stall] = {}
+        self._listing: asyncio.Task[None] | None = None
+        self._listing_problem = ""
+        self._is_listed = False
+        self._packages_due_s = -math.inf
+        self.allowed_units: tuple[str, ...] = ()
+        self.missing_packages: tuple[tuple[str, str], ...] = ()
 
-    @property
-    def busy(self) -> bool:
-        return self._task is not None and not self._task.done()
+    async def stop(self) -> None:
+        """Stops the background tasks. Served volumes stay served."""
+        if self._listing is not None:
+            self._listing.cancel()
+            await asyncio.gather(self._listing, return_exceptions=True)
+        await asyncio.gather(*(each.close() for each in self._services.values()))
+
+    # --- goals --------------------------------------------------------------------------
+
+    def look(
+        self, desired: HeadDesiredState, observed: ObservedDevices, plans: Mapping[VolumeId, Plan]
+    ) -> None:
+        """Updates the goals. Must precede the actions of `plans`, so that no step starts after a
+        fenced volume's clients were disconnected."""
+        if self._listing is None:
+            self._listing = asyncio.create_task(self._adopt(), name="served volumes")
+        if not self._is_listed:
+            return
+        self._specs = {spec.id: spec for spec in desired.volumes}
+        self._services = {v: each for v, each in self._services.items() if not each.finished}
+        served = [spec.id for spec in desired.volumes if spec.serving is not None]
+        stalls, self._stalls = self._stalls, {}
+        for volume in dict.fromkeys((*self._services, *served)):
+            spec, goal = self._specs.get(volume), ServiceGoal()
+            if spec is not None:
+                goal = service_goal(spec, observed, self.allowed_units)
+            if goal.served is not None:
+                if goal.served.serving.address:
+                    goal = self._with_stall(volume, goal, plans[volume].status, stalls.get(volume))
+                if volume not in self._services:
+                    self._add(volume, None)
+            if volume in self._services:
+                self._services[volume].set_goal(goal)
+
+    async def _adopt(self) -> None:
+        """Finds the volumes that an earlier vastskyd has served."""
+        failures = 0
+        while not self._is_listed:
+            try:
+                for each in await self._target.served():
+                    self._add(each.volume, each)
+                self._is_listed, self._listing_problem = True, ""
+            except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+                self._listing_problem = as_vastsky_error("list the served volumes", raised).message
+                failures += 1
+            self._changed()
+            if not self._is_listed:
+                await self._clock.sleep(retry_delay_s(failures))
+
+    def _add(self, volume: VolumeId, present: ServedVolume | None) -> None:
+        self._services[volume] = VolumeServices(
+            volume, present, self._target, self._clock, self._claimed, self._changed
+        )
+
+    def _claimed(self, volume: VolumeId) -> frozenset[str]:
+        others = (each.claims for other, each in self._services.items() if other != volume)
+        return frozenset[str]().union(*others)
+
+    def _with_stall(
+        self, volume: VolumeId, goal: ServiceGoal, status: VolumeStatus | None, old: _Stall | None
+    ) -> ServiceGoal:
+        legs = [leg for each in (status.segments if status else ()) for leg in each.legs]
+        is_held = any(leg.condition is LegCondition.HELD for leg in legs)
+        if not is_held and not any(leg.away for leg in legs):
+            return goal
+        now_s = self._clock.monotonic_s()
+        old = old or _Stall(now_s)
+        stall = _Stall(old.since_s, min(old.held_since_s, now_s) if is_held else math.inf)
+        self._stalls[volume] = stall
+        return msgspec.structs.replace(goal, withdrawn=now_s >= self._withdrawal_s(stall))
+
+    def _withdrawal_s(self, stall: _Stall) -> float:
+        return max(stall.since_s + self._dead_after_s, stall.held_since_s + _HELD_MIN_S)
 
     @property
     def rests(self) -> bool:
-        """Whether nothing is left to do or to try again."""
-        return not self.busy and not self.problems
+        """Whether the goals can change only with the desired state or the devices."""
+        return not self._stalls
 
-    async def stop(self) -> None:
-        """Stops the background task. Served volumes stay served."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+    def next_s(self, now_s: float) -> float:
+        """Returns when the next address is due to be withdrawn, or infinity."""
+        times_s = map(self._withdrawal_s, self._stalls.values())
+        return min((each_s for each_s in times_s if each_s > now_s), default=math.inf)
+
+    # --- removing devices ---------------------------------------------------------------
 
     async def users(self, volume: VolumeId) -> tuple[str, ...]:
-        """Returns the initiators that use the volume."""
+        """Returns what keeps the volume's services from being stopped for a detach."""
+        services = self._services.get(volume)
+        if services is None:
+            return ()
+        if services.is_mount:
+            return (services.problem,) if services.is_busy else ()
         names = await self._target.initiators(volume)
         return tuple(f"used by {name} over iSCSI" for name in names)
 
-    async def is_stopping(self, volume: VolumeId) -> bool:
-        """Returns whether the target of a volume without users still has the device open, but is
-        about to be removed."""
-        return not self.problems and any(s.volume == volume for s in await self._target.served())
+    def is_stopping(self, volume: VolumeId) -> bool:
+        """Returns whether a volume without users may still be open for its own services."""
+        services = self._services.get(volume)
+        return self._is_listing or (services is not None and not services.finished)
 
-    def look(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
-        """Starts reconciling if necessary.
+    def releases_versions(self, volume: VolumeId) -> bool:
+        """Returns whether a snapshot's device may be about to be unmounted."""
+        services = self._services.get(volume)
+        return self._is_listing or (services is not None and services.releases_versions)
 
-        A volume that should be detached stays served as long as an initiator uses it.
-        """
-        attached = {each.id: each for each in desired.volumes if each.attached}
-        wanted = {
-            volume: served
-            for volume, spec in attached.items()
-            if (served := _served(spec, observed)) is not None
+    @property
+    def _is_listing(self) -> bool:
+        return not self._is_listed and not self._listing_problem
+
+    # --- reports ------------------------------------------------------------------------
+
+    async def check_packages(self) -> None:
+        if self._clock.monotonic_s() < self._packages_due_s:
+            return
+        self._packages_due_s = self._clock.monotonic_s() + _PACKAGES_AGAIN_S
+        try:
+            missing = tuple(sorted((await self._target.missing_packages()).items()))
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            log.warning("%s", as_vastsky_error("find the installed servers", raised).message)
+            return
+        if missing != self.missing_packages:
+            self.missing_packages = missing
+            self._changed()
+
+    def with_report(self, spec: VolumeSpec, status: VolumeStatus) -> VolumeStatus:
+        """Returns the status with the report of the volume's services, if it has any."""
+        services = self._services.get(spec.id)
+        problem = self._listing_problem
+        report = ServiceReport(problem=problem) if services is None else services.report()
+        if report.problem and status.condition is VolumeCondition.DETACHING:
+            status = msgspec.structs.replace(status, message=status.message or report.problem)
+        return status if spec.serving is None else msgspec.structs.replace(status, service=report)
+
+    def problems(self) -> dict[str, str]:
+        """Returns the head's own problems. Those of a wanted mount are in its volume's report."""
+        exports, mounts = [self._listing_problem], []
+        for volume, services in self._services.items():
+            spec = self._specs.get(volume)
+            if not services.is_mount:
+                exports.append(services.problem)
+            elif spec is None or spec.serving is None:
+                mounts.append(services.problem)
+        return {
+            "volumes are not served by iSCSI": "; ".join(filter(None, exports)),
+            "volumes that are no longer served stay mounted": "; ".join(filter(None, mounts)),
         }
-        leaving = frozenset(each.id for each in desired.volumes if not each.attached)
-        now_s = self._clock.monotonic_s()
-        due = bool(self.problems or leaving) and now_s >= self._tried_s + _AGAIN_S
-        if self.busy or (self._done == (wanted, leaving) and not due):
-            return
-        self._tried_s = now_s
-        self._task = asyncio.create_task(self._converge(wanted, leaving), name="served volumes")
-
-    async def _converge(self, wanted: _Wanted, leaving: frozenset[VolumeId]) -> None:
-        problems: dict[VolumeId | None, str] = {}
-        present: _Wanted = {}
-        with _noted(problems, None):
-            present = {each.volume: each for each in await self._target.served()}
-        for volume in {**present, **wanted}:
-            with _noted(problems, volume):
-                await self._converge_one(
-                    present.get(volume), wanted.get(volume), leaves=volume in leaving
-                )
-        for message in problems.values():
-            if message not in self.problems:
-                log.error("volumes served by iSCSI: %s", message)
-        self.problems = tuple(problems.values())
-        self._done = (wanted, leaving)
-        self._changed()
-
-    async def _converge_one(
-        self, present: ServedVolume | None, wanted: ServedVolume | None, *, leaves: bool
-    ) -> None:
-        if present == wanted:
-            return
-        if present is not None:
-            if leaves and await self._target.initiators(present.volume):
-                return
-            await self._target.stop(present)
-        if wanted is not None:
-            await self._target.serve(wanted)
-
-
-@contextmanager
-def _noted(problems: dict[VolumeId | None, str], volume: VolumeId | None) -> Iterator[None]:
-    """Records an exception as the volume's problem, so that other volumes are still served."""
-    try:
-        yield
-    except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
-        problems[volume] = as_vastsky_error("volumes served by iSCSI", raised).message
-
-
-def _served(spec: VolumeSpec, observed: ObservedDevices) -> ServedVolume | None:
-    """Returns the volume's serving settings; None if it is not served, or has no device yet."""
-    device = observed.volumes.get(spec.id)
-    if spec.serving is None or device is None or device.epoch != spec.epoch:
-        return None
-    if device.broken_off or not device.usable:
-        return None
-    return ServedVolume(spec.id, device.device, spec.serving)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from vastskyd.head.service import HeadRole
+from vastskyd.head.service import DEAD_AFTER_S, HeadRole
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
@@ -64,6 +64,7 @@ class Tuning(msgspec.Struct, frozen=True):
     auto_enroll: tuple[str, ...] = ()
     # Not a setting: simulations of large volumes save work with larger chunks.
     wipe_chunk_bytes: int = WIPE_CHUNK_BYTES
+    allowed_units: tuple[str, ...] = ()
 
 
 class _PeersWithSelf:
@@ -106,7 +107,14 @@ class _PeersWithSelf:
 class ClusterNode:
     """The services that this host runs for its cluster."""
 
-    def __init__(self, identity: Identity, ports: Ports, policy: Policy, tuning: Tuning) -> None:
+    def __init__(
+        self,
+        identity: Identity,
+        ports: Ports,
+        policy: Policy,
+        tuning: Tuning,
+        dead_after_s: float = DEAD_AFTER_S,
+    ) -> None:
         self.identity = identity
         self.progress = Watchdog(ports.clock)
         watch = self.progress.watch
@@ -164,8 +172,10 @@ class ClusterNode:
                 ports.clock,
                 tuning.leg_timeout_s,
                 partial(self._agent.wake, "head"),
+                dead_after_s,
             )
             self._agent.add_service("head", self._head)
+            self._head.set_allowed_units(tuning.allowed_units)
 
     def _make_manager(self, ports: Ports, policy: Policy) -> "ManagerSupervisor | None":
         if Role.MANAGER not in self.identity.roles:
@@ -221,6 +231,7 @@ class ClusterNode:
             self.manager.set_policy(policy)
         if self._head is not None:
             self._head.set_leg_timeout(tuning.leg_timeout_s)
+            self._head.set_allowed_units(tuning.allowed_units)
         if self._storage is not None:
             self._storage.set_smart_interval(tuning.smart_interval_s)
             self._storage.set_auto_enroll(tuning.auto_enroll)

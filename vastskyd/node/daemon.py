@@ -247,7 +247,8 @@ class Host:
             members=storage.members,
             generation=storage.generation,
         )
-        self._member = ClusterNode(identity, ports, *tuning(self._new_config))
+        dead_after_s = self._config.timeouts.dead_after_s
+        self._member = ClusterNode(identity, ports, *tuning(self._new_config), dead_after_s)
         self._member.tell(self._view_changed.set)
         self._member.identity_changed = self._change_identity
         self._preflight = Preflight(self._member)
@@ -567,5 +568,6 @@ def tuning(config: Config) -> tuple[Policy, Tuning]:
         leg_timeout_s=config.timeouts.leg_timeout_s,
         smart_interval_s=config.smart.interval_s,
         auto_enroll=config.auto_enroll,
+        allowed_units=config.serve.units,
     )
     return policy, tuned

@@ -169,6 +169,10 @@ class Rename(Operation):
 
 
 class Serve(Operation):
+    def impossible(self) -> str:
+        serving = self.cluster.state_of(self.scenario.name).serving
+        return "is served as a mount" if serving and serving.mount else ""
+
     async def start(self) -> None:
         name = self.scenario.name
         await self.cluster.ask(
@@ -179,6 +183,20 @@ class Serve(Operation):
     async def completed(self, job: Job | None) -> None:
         kernel = self.scenario.world.hosts[await self.scenario.device_host()].kernel
         await self.cluster.until("the volume is served", 30, lambda: kernel.served)
+
+
+class ServeMount(Operation):
+    def impossible(self) -> str:
+        serving = self.cluster.state_of(self.scenario.name).serving
+        return "is served over iSCSI" if serving and not serving.mount else ""
+
+    async def start(self) -> None:
+        request = requests.ServeMount(volume=self.scenario.name, address="192.0.2.11/24", mkfs=True)
+        await self.cluster.ask(request)
+        self.expected.served = True
+
+    async def completed(self, job: Job | None) -> None:
+        await self.cluster.until("the volume is served", 30, self.scenario.is_served)
 
 
 class _SetCopies(Operation):
@@ -318,6 +336,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "clone": Clone,
     "rename": Rename,
     "serve": Serve,
+    "serve-mount": ServeMount,
     "more-copies": MoreCopies,
     "fewer-copies": FewerCopies,
     "layout": ChangeLayout,

@@ -257,9 +257,19 @@ class Scenario:
             and all(len(segment.in_sync()) == expected.copies for segment in volume.segments)
             and {leg.transport for leg in legs} == {expected.transport}
             and {each.name for each in view.snapshots} == set(expected.snapshots)
-            and (volume.id in kernel.served) == expected.served
+            and (volume.id in kernel.served) == expected.served == await self.is_served()
             and set(managers(cluster.state())) == set(expected.managers)
         )
+
+    async def is_served(self) -> bool:
+        """Returns whether the volume is reported as served, and its head has its current name and
+        size mounted."""
+        view = await self.cluster.volume(self.name)
+        if view.service is None or view.service.state != "serving":
+            return False
+        served = self.world.hosts[view.head].kernel.served.get(view.id)
+        mounted = (view.name, view.size_bytes) if view.service.mount_point else ("", 0)
+        return served is not None and (served.name, served.size_bytes) == mounted
 
     async def crash_head(self) -> None:
         """Cuts the head's power during writes, and reads those places again and again from the

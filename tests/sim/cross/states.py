@@ -47,10 +47,16 @@ class WithSnapshot(State):
 
 
 class Served(State):
+    operation: type[Operation] = operations.Serve
+
     async def begin(self) -> None:
-        serve = operations.Serve(self.scenario)
+        serve = self.operation(self.scenario)
         await serve.start()
         await serve.completed(None)
+
+
+class Mounted(Served):
+    operation = operations.ServeMount
 
 
 # --- a host is unavailable --------------------------------------------------------------------
@@ -92,6 +98,12 @@ class HostDown(HostJustDied):
 class HostDownWithSnapshot(HostDown):
     async def begin(self) -> None:
         await WithSnapshot(self.scenario).begin()
+        await super().begin()
+
+
+class HostDownWithMount(HostDown):
+    async def begin(self) -> None:
+        await Mounted(self.scenario).begin()
         await super().begin()
 
 
@@ -271,9 +283,11 @@ STATES: dict[str, type[State]] = {
     "healthy": State,
     "with-snapshot": WithSnapshot,
     "served": Served,
+    "mounted": Mounted,
     "host-just-died": HostJustDied,
     "host-down": HostDown,
     "host-down-with-snapshot": HostDownWithSnapshot,
+    "host-down-with-mount": HostDownWithMount,
     "in-maintenance": InMaintenance,
     "off-for-maintenance": OffForMaintenance,
     "disk-missing": DiskMissing,

@@ -13,7 +13,7 @@ from vastskyd.model.device_names import (
     VolumeDeviceName,
     array_uuid,
 )
-from vastskyd.model.errors import BusyError, NotFoundError
+from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.devicemapper import LinearTarget, MirrorTable
@@ -437,7 +437,7 @@ class RemovePool(DeviceAction, frozen=True):
 
 
 class DisconnectInitiators(DeviceAction, frozen=True):
-    """Aborts the sessions of iSCSI clients, as EndWriters kills local programs.
+    """Cuts off the clients of a served volume, as EndWriters kills local programs.
 
     The clients resend their unanswered requests to the next head.
     """
@@ -445,7 +445,10 @@ class DisconnectInitiators(DeviceAction, frozen=True):
     volume: VolumeId
 
     async def run(self, kernel: Kernel) -> None:
-        await kernel.volume_target.disconnect(self.volume)
+        try:
+            await kernel.volume_target.disconnect(self.volume)
+        except NotFoundError as error:  # from other actions, it means that nothing is left to do
+            raise DeviceError(error.message, hint=error.hint) from error
 
 
 class EndWriters(DeviceAction, frozen=True):

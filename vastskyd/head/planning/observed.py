@@ -116,6 +116,8 @@ class ObservedDevices:
     clone_sources: Mapping[VolumeId, Mapping[str, int]] = field(default_factory=dict)
     """The epochs of the devices from which a volume's clones are copied, by their device-mapper
     names. Those on top come first."""
+    snapshot_devices: Mapping[str, str] = field(default_factory=dict)
+    """The device file of each name in `snapshots`."""
 
     def volume_ids(self) -> tuple[VolumeId, ...]:
         """Returns all volumes that have any device here, in a fixed order."""

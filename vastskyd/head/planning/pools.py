@@ -137,7 +137,10 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
     elif steps:
         used = "" if volume is None else volume.dm_name
         draft.actions += _free_space(draft, pool, seen)
+        versions = _deleted_versions(draft, pool)
         for step in steps:
+            if step.kind is StepKind.DELETE and step.device in versions:
+                break
             draft.actions += [*before_step(pool, seen, step), TakeStep(seen.name, step, used)]
     elif spec.exposed and (volume is None or not volume.usable):
         draft.actions.append(mapped)
@@ -147,12 +150,24 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
 
 
 def _wanted_snapshots(draft: Draft, pool: PoolSpec) -> dict[int, SnapshotSpec]:
-    return {each.device: each for each in pool.snapshots} if draft.spec.exposed else {}
+    wanted = (*pool.snapshots, *pool.versions) if draft.spec.exposed else ()
+    return {each.device: each for each in wanted}
+
+
+def _deleted_versions(draft: Draft, pool: PoolSpec) -> set[int]:
+    """Returns the deleted snapshots of a share that still have a device. Nobody has attached them,
+    so no reader may delay their deletion."""
+    serving = draft.spec.serving
+    if serving is None or serving.share is None:
+        return set()
+    there = draft.observed.snapshots.get(draft.spec.id, {})
+    return {step.device for step in pool.steps if step.kind is StepKind.DELETE} & there.keys()
 
 
 def _unwanted_snapshots(draft: Draft, pool: PoolSpec) -> list[UnmapSnapshot]:
     there, wanted = draft.observed.snapshots.get(draft.spec.id, {}), _wanted_snapshots(draft, pool)
-    return [UnmapSnapshot(there[each], force=False) for each in sorted(there.keys() - wanted)]
+    forced = _deleted_versions(draft, pool)
+    return [UnmapSnapshot(there[each], each in forced) for each in sorted(there.keys() - wanted)]
 
 
 def _plan_snapshots(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:

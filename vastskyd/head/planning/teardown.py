@@ -41,7 +41,7 @@ def plan_teardown(
     clones = tuple(observed.clone_sources.get(volume, ()))
     released: list[DeviceAction] = []
     if force:
-        # First of all, so that iSCSI clients get neither false successes nor I/O errors.
+        # First of all, so that remote clients get neither false successes nor I/O errors.
         released += [DisconnectInitiators(volume)] if seen is not None else []
         # Working legs fail first. Otherwise md would continue with them alone and acknowledge
         # writes of an attachment that has ended. Writes that they already accepted still wait for

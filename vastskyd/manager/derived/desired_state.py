@@ -8,11 +8,11 @@ from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import has_rebooted
 from vastskyd.manager.state.node_status import was_exported
-from vastskyd.manager.state.pools import holds_pool
+from vastskyd.manager.state.pools import holds_pool, previous_versions
 from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.network import ISCSI_PORT, NVME_PORT
-from vastskyd.model.cluster.pools import CloneSource
+from vastskyd.model.cluster.pools import CloneSource, Snapshot
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
@@ -28,6 +28,7 @@ from vastskyd.model.cluster.records import (
     Transport,
     Volume,
 )
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.device_names import export_name
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import (
@@ -252,9 +253,20 @@ def volume_spec(
             for segment in volume.segments
         ),
         exposed=not attachment.mending,
-        serving=volume.serving,
+        serving=_serving(context, head, volume),
         pool=_pool_spec(context, volume),
     )
+
+
+def _serving(context: PlanningContext, head: Node, volume: Volume) -> Serving | None:
+    """Omits a mount for a head of an older release, which would take it for an iSCSI export. A head
+    that has not reported yet gets it, so that a new manager stops no service."""
+    status = context.node_status[head.id]
+    return None if status.fresh and not status.can_mount(volume) else volume.serving
+
+
+def _snapshot_spec(snapshot: Snapshot) -> SnapshotSpec:
+    return SnapshotSpec(device=snapshot.device, name=snapshot.name, size_bytes=snapshot.size_bytes)
 
 
 def _pool_spec(context: PlanningContext, volume: Volume) -> PoolSpec | None:
@@ -267,10 +279,8 @@ def _pool_spec(context: PlanningContext, volume: Volume) -> PoolSpec | None:
         device=pool.device,
         mapped=pool.mapped,
         steps=pool.steps,
-        snapshots=tuple(
-            SnapshotSpec(device=each.device, name=each.name, size_bytes=each.size_bytes)
-            for each in shown
-        ),
+        snapshots=tuple(map(_snapshot_spec, shown)),
+        versions=tuple(map(_snapshot_spec, previous_versions(volume))),
         clones=tuple(_clone_source_spec(context, volume, each) for each in pool.clones),
     )
 

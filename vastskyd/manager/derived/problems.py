@@ -22,6 +22,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.manager.state.pool_growth import space_warnings
+from vastskyd.manager.state.services import mount_problem
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.cluster.records import (
     SERVING,
@@ -248,6 +249,9 @@ def _of_volume(
         yield problem("sectors-differ", Severity.WARNING, each)
     for each in space_warnings(context, volume):
         yield problem("volume-lacks-room", Severity.WARNING, each)
+    if volume.attachment is not None and (failure := mount_problem(context, volume)):
+        message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
+        yield problem("service-failed", Severity.ERROR, message)
     if said_of_copies := undecided(volume):
         message = f"volume {volume.name}: {said_of_copies}"
         yield problem("copies-differ", Severity.ERROR, message)

@@ -20,6 +20,7 @@ from vastskyd.manager.state.pools import (
     has_metadata,
     missing_space,
     pool_report,
+    previous_versions,
     with_metadata,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -226,7 +227,8 @@ def _follow_job(context: PlanningContext, job: Job) -> None:
     if report is None or report.step < snapshot.device:
         return
     has_device = snapshot.device in report.snapshots
-    if has_device == snapshot.attached:
+    is_version = snapshot in previous_versions(volume)  # it keeps its device
+    if has_device == snapshot.attached or (is_version and not snapshot.attached):
         context.end_job(job, _outcome(job, snapshot))
     elif has_device and report.users and _has_tried_detach(context, volume, snapshot):
         context.fail_job(job, _in_use(job, report))

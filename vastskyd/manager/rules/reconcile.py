@@ -24,6 +24,7 @@ from vastskyd.manager.rules.migration import migrate_legs
 from vastskyd.manager.rules.pools import follow_pools
 from vastskyd.manager.rules.redundancy import follow_head, replace_lost_legs
 from vastskyd.manager.rules.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
+from vastskyd.manager.rules.services import record_file_systems
 from vastskyd.manager.rules.snapshot_schedule import make_due_snapshots
 from vastskyd.manager.rules.transport_changes import change_transports
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
@@ -139,6 +140,7 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     follow_maintenance,
     follow_attachments,
     refuse_detaches,
+    record_file_systems,
     replace_lost_legs,
     migrate_legs,
     change_layouts,

@@ -29,6 +29,7 @@ from vastskyd.model.state.reported_state import (
     LegCondition,
     NodeReportedState,
     ScrubStatus,
+    ServiceReport,
     StorageReportedState,
     VolumeCondition,
     VolumeStatus,
@@ -193,12 +194,14 @@ def is_exported_as_assumed(volume: Volume, status: ExtentStatus | None) -> bool:
 
 
 def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
-    """Returns whether the head of an attached volume uses all of its legs."""
+    """Returns whether the head of an attached volume uses all of its legs, and its services need no
+    attention."""
     if (
         status is None
         or volume.attachment is None
         or status.epoch != volume.attachment.epoch
         or status.condition is not _ACTIVE
+        or (volume.serving is not None and _needs_attention(volume.serving, status.service))
     ):
         return False
     at_work = {
@@ -208,6 +211,11 @@ def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
         if leg.condition is _LEG_ACTIVE and not leg.away and not leg.message
     }
     return at_work.issuperset([leg.extent for s in volume.segments for leg in s.legs])
+
+
+def _needs_attention(serving: Serving, report: ServiceReport | None) -> bool:
+    mount = serving.mount
+    return mount is not None and (mount.create or report is None or bool(report.problem))
 
 
 class SharedStatuses:

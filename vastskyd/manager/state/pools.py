@@ -4,6 +4,7 @@ The thin metadata takes the start of some of the segments that came with the poo
 volume's segments, in order, is the pool's data space (model/cluster/pools.py).
 """
 
+import re
 from datetime import UTC, datetime
 
 import msgspec
@@ -43,6 +44,9 @@ _STEPS_TO_DOUBLE_MAX = 512
 _THIN_FIRST_MAX_BYTES = GIB
 # A large thin volume starts small. Its pool grows in steps as if it were up to this much larger.
 _CATCH_UP_FACTOR = 5
+
+VERSIONS_MAX = 24
+_TIME_NAME = re.compile(r"\d{8}-\d{6}")
 
 
 class PoolSpace(msgspec.Struct, frozen=True):
@@ -206,6 +210,7 @@ def pool_report(context: PlanningContext, volume: Volume) -> PoolReport | None:
 def is_settled(volume: Volume, pool: Pool, report: PoolReport | None) -> bool:
     """Returns whether the pool of an attached volume matches its record and has enough space."""
     shown = {snapshot.device for snapshot in pool.snapshots if snapshot.attached}
+    shown |= {snapshot.device for snapshot in previous_versions(volume)}
     return (
         report is not None
         and pool.mapped
@@ -214,6 +219,20 @@ def is_settled(volume: Volume, pool: Pool, report: PoolReport | None) -> bool:
         and report.condition is PoolCondition.WRITABLE
         and missing_space(volume, report) is None
     )
+
+
+def previous_versions(volume: Volume) -> tuple[Snapshot, ...]:
+    """Returns the newest scheduled snapshots of a share with SMB, oldest first. Samba derives a
+    version's time from its name."""
+    pool, share = volume.pool, None if volume.serving is None else volume.serving.share
+    if pool is None or share is None or not share.smb:
+        return ()
+    found = [
+        each
+        for each in pool.snapshots
+        if each.automatic and each.device not in pool.pending and _TIME_NAME.fullmatch(each.name)
+    ]
+    return tuple(sorted(found, key=lambda each: each.device)[-VERSIONS_MAX:])
 
 
 # --- names of snapshots -------------------------------------------------------------------

@@ -25,7 +25,19 @@ def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
     report = service_report(context, volume) or ServiceReport()
     if report.withdrawn:
         return ServiceState.STALLED
+    if report.settings != volume.serving.digest():
+        return ServiceState.STARTING
     if report.problem:
         return ServiceState.FAILED
-    is_current = report.settings == volume.serving.digest()
-    return ServiceState.SERVING if report.ready and is_current else ServiceState.STARTING
+    is_creating = volume.serving.mount is not None and volume.serving.mount.create
+    return ServiceState.SERVING if report.ready and not is_creating else ServiceState.STARTING
+
+
+def mount_problem(context: PlanningContext, volume: Volume) -> str:
+    """Returns why the head of a volume that is served as a mount does not run its services."""
+    if volume.serving is None or volume.serving.mount is None or volume.attachment is None:
+        return ""
+    head = context.node_status[volume.attachment.head]
+    if head.online and head.fresh and not head.knows_mounts and not volume.attachment.mending:
+        return "an older vastskyd runs there"
+    return (service_report(context, volume) or ServiceReport()).problem

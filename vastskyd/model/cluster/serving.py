@@ -121,7 +121,7 @@ class Serving(SparseRecord):
         return self.address.partition("/")[0]
 
     def digest(self) -> str:
-        """Identifies the settings, so that a head can report which ones it has applied."""
+        """Identifies the settings, so that a head can say which ones its report refers to."""
         return hashlib.sha256(msgspec.msgpack.encode(self)).hexdigest()[:_DIGEST_DIGITS]
 
 

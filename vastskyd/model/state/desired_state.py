@@ -296,6 +296,8 @@ class CloneSourceSpec(SparseRecord):
 class PoolSpec(SparseRecord):
     """The desired state of a volume's thin pool on the head."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"versions": 2}
+
     device: int
     """The id of the thin device that holds the volume."""
     mapped: bool
@@ -304,6 +306,8 @@ class PoolSpec(SparseRecord):
     """The pool operations that may not have been applied yet."""
     snapshots: tuple[SnapshotSpec, ...] = ()
     clones: tuple[CloneSourceSpec, ...] = ()
+    versions: tuple[SnapshotSpec, ...] = ()
+    """The snapshots that SMB clients see as previous versions. They also need devices."""
 
 
 class VolumeSpec(SparseRecord):

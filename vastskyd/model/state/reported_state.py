@@ -220,9 +220,9 @@ class ServiceReport(SparseRecord):
 
     mounted: bool = False
     ready: bool = False
-    """Whether all steps have started."""
+    """Whether all steps have started with `settings`."""
     settings: str = ""
-    """The digest of the settings that the head has applied."""
+    """The digest of the settings that the report refers to."""
     withdrawn: bool = False
     """The floating address is withdrawn, because writes wait for a quorum."""
     clients: int = 0

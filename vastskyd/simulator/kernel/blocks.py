@@ -7,7 +7,7 @@ are also values in grains, so their I/O takes the same path and time.
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any, TypeVar
 
@@ -176,6 +176,29 @@ class Block:
         raise NotImplementedError
 
 
+@dataclass
+class ServedSteps:
+    """The state of a served volume's steps.
+
+    `opened` has each open device with the label of its user. `job` identifies the start that may
+    still make the volume reachable. `cut`: its clients were disconnected for good. `programs` are
+    other users of the mount. `starts` counts the attempts to start the services.
+    """
+
+    opened: list[tuple[Block, str]] = field(default_factory=list)
+    job: object = None
+    running: bool = False
+    reachable: bool = False
+    cut: bool = False
+    programs: list[str] = field(default_factory=list)
+    starts: int = 0
+
+    @property
+    def may_answer(self) -> bool:
+        """Whether clients can learn how a request ended, now or later."""
+        return not self.cut and (self.running or self.job is not None)
+
+
 class KernelState:
     """The kernel state that is lost with the power.
 
@@ -191,10 +214,13 @@ class KernelState:
         self.udev_is_stopped = False
         # The share of time that dm-mirror may spend copying.
         self.copy_percent = 100
-        # Volumes that are served over iSCSI, by id, and the initiators that use each.
+        # The served volumes by id, with the steps and the clients of each.
         self.served: dict[VolumeId, ServedVolume] = {}
         self.initiators: dict[VolumeId, tuple[str, ...]] = {}
+        self.steps: dict[VolumeId, ServedSteps] = {}
         self.unservable: set[VolumeId] = set()
+        self.broken_units: set[str] = set()
+        self.missing_packages: dict[str, str] = {}
         self.blocks: dict[str, Block] = {}
         self.links: dict[str, str] = {}
         self.pulled: list[Block] = []

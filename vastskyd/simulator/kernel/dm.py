@@ -417,6 +417,22 @@ class FakeDm:
                 raise NotFoundError(f"there is no device {name}")
             await self._local_io_done(block)
             block.load(ErrorTable(), block.size_bytes)
+            if (leg := LegName.parse(block.uuid)) is not None:
+                self._check_clients_are_cut(leg)
+
+    def _check_clients_are_cut(self, failed: LegName) -> None:
+        """An invariant: once all legs of a segment fail, md may acknowledge writes that only some
+        of them have. No client of the volume may learn of that."""
+        steps = self._kernel.steps.get(failed.volume)
+        if steps is None or not steps.may_answer:
+            return
+        assert any(
+            not isinstance(block.table, ErrorTable)
+            for block in self._kernel.blocks.values()
+            if isinstance(block, DmBlock)
+            and (leg := LegName.parse(block.uuid)) is not None
+            and (leg.volume, leg.segment) == (failed.volume, failed.segment)
+        ), f"the I/O of volume {failed.volume} fails while it is served"
 
     async def _local_io_done(self, block: DmBlock) -> None:
         """Waits for I/O in flight on local disks, as a suspend does.

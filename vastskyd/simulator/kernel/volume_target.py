@@ -1,10 +1,18 @@
-"""Simulates the kernel's iSCSI target for a head's volumes. It survives the end of vastskyd."""
+"""Simulates the steps that serve a head's volumes: the iSCSI target, or a mount with its services.
 
-from vastskyd.model.errors import DeviceError
+They survive the end of vastskyd. The state is in `KernelState.served` and `KernelState.steps`.
+"""
+
+from contextlib import suppress
+
+from vastskyd.model.cluster.serving import mount_point
+from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
-from vastskyd.ports.volume_target import ServedVolume
+from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.simulator.faults import Door
-from vastskyd.simulator.kernel.blocks import KernelState
+from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op, ServedSteps
+
+JOB_TIMEOUT_S = 90.0
 
 
 class FakeVolumeTarget:
@@ -16,31 +24,141 @@ class FakeVolumeTarget:
         async with self._door.step("volumes.served"):
             return tuple(self._kernel.served.values())
 
+    async def status(self, volume: VolumeId) -> ServiceStatus:
+        async with self._door.step("volumes.status"):
+            served, steps = self._kernel.served.get(volume), self._kernel.steps.get(volume)
+            if served is None or steps is None:
+                return ServiceStatus()
+            return ServiceStatus(
+                mounted=served.serving.mount is not None,
+                ready=steps.running and steps.reachable,
+                problem="" if steps.running else self._failure(served),
+                disconnected=steps.cut,
+            )
+
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         async with self._door.step("volumes.initiators"):
             return self._kernel.initiators.get(volume, ())
 
+    async def missing_packages(self) -> dict[str, str]:
+        self._door.check()
+        return dict(self._kernel.missing_packages)
+
     async def serve(self, volume: ServedVolume) -> None:
+        """Like a job of systemd, the start continues if the caller is cancelled or killed."""
         async with self._door.step("volumes.serve"):
-            await self._kernel.latency()
-            if volume.volume in self._kernel.unservable:
+            kernel = self._kernel
+            await kernel.latency()
+            old = kernel.served.get(volume.volume)
+            if volume.volume in kernel.unservable:
                 raise DeviceError(f"{volume.volume} cannot be served")
-            if volume.volume in self._kernel.served:
-                raise DeviceError(f"{volume.volume} is served already")
-            self._kernel.find(volume.device).open(_label(volume))
-            self._kernel.served[volume.volume] = volume
+            if old is not None:
+                self._check_change(old, volume)
+            self._check_conflicts(volume)
+            steps = self._record(volume)
+            steps.job = job = object()
+            await kernel.call("start the steps", self._start(volume, steps, job), JOB_TIMEOUT_S)
+
+    def _check_change(self, old: ServedVolume, new: ServedVolume) -> None:
+        if self._kernel.steps[old.volume].cut:
+            raise DeviceError("this head was fenced while it served the volume")
+        are_mounts = old.serving.mount is not None and new.serving.mount is not None
+        assert old == new or (are_mounts and old.device == new.device), f"{old} is not stopped"
+        if old.name != new.name:
+            self._check_idle(old)
+
+    def _check_conflicts(self, new: ServedVolume) -> None:
+        for other in self._kernel.served.values():
+            if other.volume != new.volume:
+                assert not new.serving.ip or new.serving.ip != other.serving.ip, "one address"
+                assert not new.name or new.name != other.name, "one mount point"
+                assert set(new.serving.units).isdisjoint(other.serving.units), "one unit"
+
+    def _check_idle(self, served: ServedVolume) -> None:
+        steps = self._kernel.steps[served.volume]
+        if steps.programs and not steps.cut:
+            raise BusyError(f"{mount_point(served.name)} is in use by {', '.join(steps.programs)}")
+
+    def _record(self, volume: ServedVolume) -> ServedSteps:
+        """Opens the devices of the new settings, and closes the others."""
+        kernel = self._kernel
+        blocks = [kernel.find(each) for each in _devices(volume)]
+        steps = kernel.steps.setdefault(volume.volume, ServedSteps())
+        self._close(steps)
+        for block in blocks:
+            block.open(_label(volume))
+        steps.opened = [(block, _label(volume)) for block in blocks]
+        kernel.served[volume.volume] = volume
+        return steps
+
+    def _close(self, steps: ServedSteps) -> None:
+        for block, label in steps.opened:
+            block.close(label)
+        steps.opened = []
+
+    async def _start(self, volume: ServedVolume, steps: ServedSteps, job: object) -> None:
+        if volume.serving.mount is not None:
+            await _access(self._kernel.find(volume.device))
+        if steps.job is not job:
+            raise DeviceError("the start was cancelled")
+        steps.starts += 1
+        steps.running = not self._failure(volume)
+        if not steps.running:
+            raise DeviceError(self._failure(volume))
+        steps.reachable = True
+
+    def _failure(self, volume: ServedVolume) -> str:
+        kernel, share = self._kernel, volume.serving.share
+        failed = [unit for unit in volume.serving.units if unit in kernel.broken_units]
+        failed += [
+            each for each in (share.protocols if share else ()) if each in kernel.missing_packages
+        ]
+        return f"{failed[0]} has failed" if failed else ""
+
+    async def withdraw_address(self, volume: VolumeId) -> None:
+        async with self._door.step("volumes.withdraw_address"):
+            served = self._kernel.served.get(volume)
+            if served is not None and served.serving.address:
+                steps = self._kernel.steps[volume]
+                steps.reachable, steps.job = False, None
 
     async def disconnect(self, volume: VolumeId) -> None:
         async with self._door.step("volumes.disconnect"):
             self._kernel.initiators.pop(volume, None)
+            if (steps := self._kernel.steps.get(volume)) is not None:
+                steps.cut, steps.reachable, steps.job = True, False, None
 
     async def stop(self, volume: ServedVolume) -> None:
         async with self._door.step("volumes.stop"):
-            await self._kernel.latency()
-            if self._kernel.served.pop(volume.volume, None) is not None:
-                self._kernel.initiators.pop(volume.volume, None)
-                self._kernel.find(volume.device).close(_label(volume))
+            kernel = self._kernel
+            await kernel.latency()
+            served, steps = kernel.served.get(volume.volume), kernel.steps.get(volume.volume)
+            if served is None or steps is None:
+                return
+            steps.running, steps.reachable, steps.job = False, False, None
+            kernel.initiators.pop(volume.volume, None)
+            if served.serving.mount is not None:
+                self._check_idle(served)
+                await kernel.call("unmount", _unmount(steps.opened[0][0]), JOB_TIMEOUT_S)
+            self._close(steps)
+            del kernel.served[volume.volume], kernel.steps[volume.volume]
+
+
+async def _access(block: Block) -> None:
+    """Waits like a mount or an unmount while the device holds I/O. Other content stays as it is."""
+    await block.submit(Bio(Op.FLUSH, 0))
+
+
+async def _unmount(block: Block) -> None:
+    with suppress(IoError):
+        await _access(block)
+
+
+def _devices(volume: ServedVolume) -> tuple[str, ...]:
+    return (volume.device, *(each.device for each in volume.versions))
 
 
 def _label(volume: ServedVolume) -> str:
+    if volume.serving.mount is not None:
+        return f"served at {mount_point(volume.name)}"
     return f"served by iSCSI to {', '.join(volume.serving.initiators)}"

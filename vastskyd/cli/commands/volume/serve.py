@@ -1,13 +1,24 @@
 """Defines `vastskyctl volume serve`."""
 
+import time
+from typing import TYPE_CHECKING, Any
+
 import click
 
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_now, print_accepted
 from vastskyd.cli.options import RequestOptions, change_options, json_option, not_empty, option
-from vastskyd.cli.output.text import print_json, print_properties
+from vastskyd.cli.output.text import print_json, print_properties, say
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.errors import BusyError, ConflictError, FailedError
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
+
+START_WAIT_S = 300.0
+_PAUSE_S = 0.25
 
 
 @click.command()
@@ -16,7 +27,14 @@ from vastskyd.model.api import requests, views
         metavar="IQN")  # fmt: skip
 @option("--address", field=requests.ServeVolume.address, metavar="ADDRESS/BITS")
 @option("--no-address", field=requests.ServeVolume.no_address, is_flag=True)
-@option("--stop", is_flag=True, help="Stop the export, disconnecting any initiators.")
+@option("--mount", is_flag=True, help="Mount the volume on its head instead of exporting it.")
+@option("--mkfs", field=requests.ServeMount.mkfs, is_flag=True)
+@option("--owner", field=requests.ServeMount.owner, metavar="USER")
+@option("--unit", "units", field=requests.ServeMount.units, multiple=True, metavar="UNIT")
+@option("--no-units", field=requests.ServeMount.no_units, is_flag=True)
+@option("--gateway", field=requests.ServeMount.gateway, metavar="ADDRESS")
+@option("--no-wait", is_flag=True, help="With --mount, do not wait until the services run.")
+@option("--stop", is_flag=True, help="Stop serving the volume, disconnecting any clients.")
 @change_options
 @json_option
 def serve(
@@ -24,42 +42,69 @@ def serve(
     initiators: tuple[str, ...],
     address: str | None,
     no_address: bool,
+    mount: bool,
+    no_wait: bool,
     stop: bool,
     options: RequestOptions,
     as_json: bool,
+    **of_mount: Any,
 ) -> None:
-    """Export a volume over iSCSI to machines outside the cluster.
+    """Export a volume over iSCSI, or run services on its file system.
 
-    The volume's head runs the target. The command prints the target name, portals and CHAP
-    credentials. For a volume that is already exported, only the given settings change, so the
+    The volume's head runs the iSCSI target. The command prints the target name, portals and CHAP
+    credentials. For a volume that is already served, only the given settings change, so the
     command without options just shows the secret.
+
+    With --mount, the head instead mounts the volume at /srv/vastsky/NAME, starts the units, and
+    then adds the address. All of these follow the volume to its next head.
 
     \b
     Examples:
       vastskyctl volume serve data --initiator iqn.1991-05.com.microsoft:win1
       vastskyctl volume serve data --initiator IQN --address 192.0.2.10/24
       vastskyctl volume serve data
+      vastskyctl volume serve db --mount --mkfs --owner db --unit my-db.service
+      vastskyctl volume serve db --mount --address 192.0.2.11/24
       vastskyctl volume serve data --stop
 
-    With --json: ServedAt; Done with --stop.
+    With --json: ServedAt; ServiceView with --mount; Done with --stop.
     """
-    if stop and (initiators or no_address):
-        raise click.UsageError("--stop cannot be combined with --initiator or --no-address")
+    if stop and (initiators or no_address or mount):
+        raise click.UsageError(
+            "--stop cannot be combined with --initiator, --no-address or --mount"
+        )
     if address and no_address:
         raise click.UsageError("use either --address or --no-address")
+    _check_mount_options(mount, initiators, of_mount)
+    addressing: dict[str, Any] = {
+        "address": address or "",
+        "no_address": no_address or address == "",
+    }
     with connect() as client:
         if stop:
             request = options.apply(requests.StopServing(volume=name))
             change_now(client, request, f"volume {name} is no longer served", as_json=as_json)
-            return
-        settings = requests.ServeVolume(
-            volume=name,
-            initiators=initiators,
-            address=address or "",
-            no_address=no_address or address == "",
-        )
-        found = client.ask(options.apply(settings), views.ServedAt)
-    if options.dry_run:
+        elif mount:
+            mounting = requests.ServeMount(volume=name, **addressing, **of_mount)
+            _mount(client, options.apply(mounting), wait=not no_wait, as_json=as_json)
+        else:
+            export = requests.ServeVolume(volume=name, initiators=initiators, **addressing)
+            _export(client, options.apply(export), as_json=as_json)
+
+
+def _check_mount_options(mount: bool, initiators: tuple[str, ...], values: dict[str, Any]) -> None:
+    if mount and initiators:
+        raise click.UsageError("use either --mount or --initiator")
+    if values["units"] and values["no_units"]:
+        raise click.UsageError("use either --unit or --no-units")
+    for parameter in () if mount else serve.params:
+        if values.get(parameter.name or "") not in (None, False, ()):
+            raise click.UsageError(f"{parameter.opts[0]} requires --mount")
+
+
+def _export(client: "Client", request: requests.ServeVolume, *, as_json: bool) -> None:
+    found = client.ask(request, views.ServedAt)
+    if request.dry_run:
         print_accepted(as_json=as_json)
     elif as_json:
         print_json(found)
@@ -72,3 +117,53 @@ def serve(
                 ("Secret", found.secret),
             )
         )
+
+
+def _mount(client: "Client", request: requests.ServeMount, *, wait: bool, as_json: bool) -> None:
+    client.ask(request, requests.Done)
+    if request.dry_run:
+        print_accepted(as_json=as_json)
+        return
+    deadline_s = time.monotonic() + START_WAIT_S
+    view, service = _service(client, request.volume)
+    while wait and service.state is ServiceState.STARTING and time.monotonic() < deadline_s:
+        time.sleep(_PAUSE_S)
+        view, service = _service(client, view.id)
+    if as_json:
+        print_json(service)
+    if wait:
+        _check_started(view, service)
+    if not as_json:
+        say(_outcome(view, service))
+
+
+def _service(client: "Client", volume: str) -> tuple[views.VolumeView, views.ServiceView]:
+    (view,) = client.ask(requests.ListVolumes(volume=volume, brief=True), views.VolumeList).volumes
+    if view.service is None:
+        raise ConflictError(
+            f"volume {view.name} is no longer served", hint="`vastskyctl events` shows the change"
+        )
+    return view, view.service
+
+
+def _check_started(view: views.VolumeView, service: views.ServiceView) -> None:
+    """Raises an error unless the services run, or the volume is detached."""
+    message = f"volume {view.name} is not served on {view.head}"
+    hint = (
+        f"the settings are saved, and the head keeps trying: `vastskyctl volume show {view.name}`"
+    )
+    if service.state is ServiceState.FAILED:
+        raise FailedError(f"{message}: {service.problem}", hint=hint)
+    if service.state not in (ServiceState.SERVING, ServiceState.STOPPED):
+        raise BusyError(f"{message} yet: its state is {service.state}", hint=hint)
+
+
+def _outcome(view: views.VolumeView, service: views.ServiceView) -> str:
+    where = f"at {service.mount_point}"
+    where += f", with {', '.join(service.units)}" if service.units else ""
+    where += f", address {service.address}" if service.address else ""
+    if service.state is ServiceState.SERVING:
+        return f"volume {view.name} is served on {view.head} {where}"
+    if service.state is ServiceState.STOPPED:
+        return f"volume {view.name} will be served {where}, once it is attached"
+    return f"volume {view.name} will be served on {view.head} {where}"

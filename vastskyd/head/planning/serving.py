@@ -1,0 +1,83 @@
+"""Decides how a head should serve a volume now."""
+
+from collections.abc import Collection
+
+import msgspec
+
+from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.model.cluster.serving import Serving, mount_point
+from vastskyd.model.state.desired_state import VolumeSpec
+from vastskyd.ports.volume_target import PreviousVersion, ServedVolume
+
+
+class ServiceGoal(msgspec.Struct, frozen=True):
+    """The wanted state of a volume's services."""
+
+    served: ServedVolume | None = None
+    """None stops them."""
+    leaving: bool = False
+    """The volume should be detached, but its iSCSI target stays while an initiator uses it."""
+    withdrawn: bool = False
+    """Whether to withdraw the floating address."""
+    settings: str = ""
+    """The digest of the manager's settings from which `served` was derived."""
+    refusal: str = ""
+    """Why the volume is only mounted."""
+
+
+def service_goal(
+    spec: VolumeSpec, observed: ObservedDevices, allowed_units: Collection[str]
+) -> ServiceGoal:
+    serving, device = spec.serving, observed.volumes.get(spec.id)
+    if not spec.attached:
+        return ServiceGoal(leaving=True)
+    if serving is None or device is None or device.broken_off or not device.usable:
+        return ServiceGoal()
+    if observed.epochs(spec.id) != {spec.epoch}:
+        return ServiceGoal()
+    settings = serving.digest()
+    if serving.mount is None:
+        # A manager of release 0.3.0 sends a mount as an export without initiators.
+        exported = ServedVolume(spec.id, device.device, serving) if serving.initiators else None
+        return ServiceGoal(exported, settings=settings)
+    unlisted = ", ".join(unit for unit in serving.units if unit not in allowed_units)
+    # Until the manager has cleared `create`, another head could overwrite what clients write.
+    if unlisted or serving.mount.create:
+        serving = Serving(initiators=(), user="", secret="", mount=serving.mount)
+    served = ServedVolume(
+        spec.id,
+        device.device,
+        serving,
+        spec.name,
+        device.size_bytes,
+        history=f"{spec.id}.{0 if spec.pool is None else spec.pool.device}",
+        versions=() if serving.share is None else _versions(spec, observed),
+    )
+    refusal = unlisted and f"serve.units in this head's vastskyd.toml does not list {unlisted}"
+    return ServiceGoal(served, settings=settings, refusal=refusal)
+
+
+def _versions(spec: VolumeSpec, observed: ObservedDevices) -> tuple[PreviousVersion, ...]:
+    """Returns the previous versions whose devices exist."""
+    names = observed.snapshots.get(spec.id, {})
+    return tuple(
+        PreviousVersion(each.name, observed.snapshot_devices[names[each.device]])
+        for each in (() if spec.pool is None else spec.pool.versions)
+        if each.device in names
+    )
+
+
+def claims(served: ServedVolume | None) -> frozenset[str]:
+    """Returns what no two volumes of a head can use at once: address, units and mount point."""
+    if served is None:
+        return frozenset()
+    serving = served.serving
+    found = (serving.ip, *serving.units, "" if serving.mount is None else mount_point(served.name))
+    return frozenset(filter(None, found))
+
+
+def needs_stop(present: ServedVolume, wanted: ServedVolume | None) -> bool:
+    """Returns whether the steps must stop before they can get the wanted settings."""
+    if wanted is None or present.serving.mount is None or wanted.serving.mount is None:
+        return present != wanted
+    return present.device != wanted.device

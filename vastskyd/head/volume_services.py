@@ -1,0 +1,269 @@
+"""Runs the services of one served volume in a task of its own, so that it delays no other."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+
+import msgspec
+
+from vastskyd.head.planning.serving import ServiceGoal, claims, needs_stop
+from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, VastskyError
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.reported_state import ServiceReport
+from vastskyd.ports.host import Clock
+from vastskyd.ports.unexpected_errors import as_vastsky_error
+from vastskyd.ports.volume_target import ServedVolume, ServiceStatus, VolumeTarget
+
+log = logging.getLogger(__name__)
+
+POLL_S = 5.0
+RETRY_FIRST_S = 1.0
+RETRY_MAX_S = 60.0
+# Clocks are rounded, and a pause of zero would repeat the pass at once.
+_PAUSE_MIN_S = 0.01
+
+
+def retry_delay_s(failures: int) -> float:
+    """Returns the pause after this many consecutive failures.
+
+    >>> [retry_delay_s(count) for count in (1, 2, 3, 1000)]
+    [1.0, 2.0, 4.0, 60.0]
+    """
+    return min(RETRY_MAX_S, RETRY_FIRST_S * 2.0 ** min(failures - 1, 16))
+
+
+class VolumeServices:
+    """Converges a volume's steps to a goal and polls their state, until nothing is served.
+
+    `present` is what the port serves at the start. `claimed` returns the claims of the head's other
+    volumes. `changed` is called when the report, the claims or the mounted versions have changed.
+    """
+
+    def __init__(
+        self,
+        volume: VolumeId,
+        present: ServedVolume | None,
+        target: VolumeTarget,
+        clock: Clock,
+        claimed: Callable[[VolumeId], frozenset[str]],
+        changed: Callable[[], None],
+    ) -> None:
+        self._volume = volume
+        self._target = target
+        self._clock = clock
+        self._claimed = claimed
+        self._changed = changed
+        self._goal = ServiceGoal()
+        self._task: asyncio.Task[None] | None = None
+        self._wakeup = asyncio.Event()
+        self._present = present
+        # False after a call that failed or was cancelled: the port is asked again.
+        self._is_known = True
+        # The settings with which `serve` last succeeded.
+        self._applied = present
+        self._applied_digest = ""
+        self._versions = _version_devices(present)
+        self._withdrawn = False
+        self._status = ServiceStatus()
+        self._clients = 0
+        self._failures = 0
+        self._retry_s = 0.0
+        self._error: VastskyError | None = None
+        self._poll_problem = ""
+        self._published: tuple[object, ...] = ()
+        self.claims = claims(present)
+        self.is_mount = present is not None and present.serving.mount is not None
+
+    @property
+    def finished(self) -> bool:
+        return self._task is not None and self._task.done()
+
+    @property
+    def problem(self) -> str:
+        failure = self._poll_problem if self._error is None else self._error.message
+        return (failure or self._status.problem or self._goal.refusal)[:TEXT_LENGTH_MAX]
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the steps cannot be stopped, because another program uses the mount."""
+        return self._goal.served is None and isinstance(self._error, BusyError)
+
+    @property
+    def releases_versions(self) -> bool:
+        """Whether a previous version that is no longer wanted is about to be unmounted."""
+        return not self._versions <= _version_devices(self._goal.served)
+
+    def report(self) -> ServiceReport:
+        is_current = self._applied_digest == self._goal.settings
+        return ServiceReport(
+            mounted=self._status.mounted,
+            ready=self._status.ready and is_current and not self._withdrawn,
+            settings=self._goal.settings,
+            withdrawn=self._withdrawn,
+            clients=self._clients,
+            problem=self.problem,
+        )
+
+    def set_goal(self, goal: ServiceGoal) -> None:
+        """A goal that takes the volume from its clients cancels the work in progress, which may be
+        waiting for I/O, and which must not start a step after the head was fenced."""
+        old, self._goal = self._goal, goal
+        if goal == old and self._task is not None:
+            return
+        if goal.served is not None:
+            self.is_mount = goal.served.serving.mount is not None
+        if goal.settings != old.settings:  # the problems were those of other settings
+            self._error, self._status = None, msgspec.structs.replace(self._status, problem="")
+        self._failures, self._retry_s = 0, 0.0
+        self._wakeup.set()
+        ends = old.served is not None and goal.served is None
+        if self._task is None or ends or (goal.withdrawn and not old.withdrawn):
+            if self._task is not None:
+                self._task.cancel()
+            self._task = asyncio.create_task(self._run(self._task), name=f"serve {self._volume}")
+
+    async def close(self) -> None:
+        """Stops the task. The volume stays served."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+
+    async def _run(self, cancelled: asyncio.Task[None] | None) -> None:
+        if cancelled is not None:
+            await asyncio.wait((cancelled,))
+        elif self._goal.served is not None:
+            await self._poll()  # an earlier vastskyd may have started the steps
+        while True:
+            self._wakeup.clear()
+            await self._try(self._goal)
+            if self._goal.served is None and self._is_known and self._present is None:
+                self._changed()
+                return
+            self._publish()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._pause_s()):
+                    await self._wakeup.wait()
+            if not self._wakeup.is_set():
+                await self._poll()
+
+    def _pause_s(self) -> float:
+        left_s = self._retry_s - self._clock.monotonic_s()
+        return POLL_S if self._error is None else min(POLL_S, max(_PAUSE_MIN_S, left_s))
+
+    async def _try(self, goal: ServiceGoal) -> None:
+        if self._clock.monotonic_s() < self._retry_s:
+            return
+        try:
+            await self._converge(goal)
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            error = as_vastsky_error(f"serving volume {self._volume}", raised)
+            if self._error is None or self._error.message != error.message:
+                log.error("serving volume %s: %s", self._volume, error.message)
+            if goal == self._goal:
+                self._error = error.with_traceback(None)
+                self._back_off()
+        else:
+            self._error = None
+
+    def _back_off(self) -> None:
+        self._failures += 1
+        self._retry_s = self._clock.monotonic_s() + retry_delay_s(self._failures)
+
+    async def _converge(self, goal: ServiceGoal) -> None:
+        wanted = goal.served
+        if goal.withdrawn:
+            await self._withdraw()
+            return
+        if not self._is_known:
+            await self._find_present()
+        taken = sorted(claims(wanted) & self._claimed(self._volume))
+        # Two volumes that exchange their addresses or units must not wait for each other.
+        gives_way = bool(taken) and not self.claims <= claims(wanted)
+        if self._present is not None and (
+            gives_way or self._status.disconnected or needs_stop(self._present, wanted)
+        ):
+            is_export = self._present.serving.mount is None
+            if goal.leaving and is_export and await self._target.initiators(self._volume):
+                return
+            await self._stop(self._present)
+        if taken:
+            raise BusyError(f"another volume still uses {', '.join(taken)}")
+        if wanted is not None:
+            await self._keep_serving(wanted)
+            self._applied_digest = goal.settings
+
+    async def _find_present(self) -> None:
+        served = await self._target.served()
+        self._present = next((each for each in served if each.volume == self._volume), None)
+        self._is_known = True
+        self.claims = claims(self._present)
+        if self._present is None:
+            self._forget()
+
+    async def _keep_serving(self, wanted: ServedVolume) -> None:
+        is_restart = wanted == self._applied
+        if is_restart and (self._status.ready or self._poll_problem):
+            self._failures = 0
+            return
+        self._is_known, self._applied = False, None
+        self._versions |= _version_devices(wanted)
+        self.claims |= claims(wanted)
+        self._withdrawn = False
+        self._publish()
+        try:
+            await self._target.serve(wanted)
+        except Exception:
+            self._versions = _version_devices(wanted)  # the others are removed by force
+            raise
+        self._present = self._applied = wanted
+        self._versions, self.claims = _version_devices(wanted), claims(wanted)
+        self._is_known = True
+        self._status = ServiceStatus(mounted=wanted.serving.mount is not None, ready=True)
+        if is_restart:  # a service that keeps failing after its start
+            self._back_off()
+
+    async def _withdraw(self) -> None:
+        if self._withdrawn:
+            return
+        self._applied = None
+        await self._target.withdraw_address(self._volume)
+        self._withdrawn = True
+        log.warning("volume %s: writes wait for a quorum; its address is withdrawn", self._volume)
+
+    async def _stop(self, present: ServedVolume) -> None:
+        self._is_known, self._applied, self._applied_digest = False, None, ""
+        try:
+            await self._target.stop(present)
+        finally:
+            self._versions = frozenset()
+        self._is_known = True
+        self._forget()
+
+    def _forget(self) -> None:
+        self._present = self._applied = None
+        self.claims = self._versions = frozenset()
+        self._status, self._clients, self._poll_problem = ServiceStatus(), 0, ""
+        self._withdrawn = False
+
+    async def _poll(self) -> None:
+        if self._is_known and self._present is None:
+            return
+        try:
+            self._status = await self._target.status(self._volume)
+            self._clients = len(await self._target.initiators(self._volume))
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            self._poll_problem = as_vastsky_error(f"serving volume {self._volume}", raised).message
+        else:
+            self._poll_problem = ""
+        self._publish()
+
+    def _publish(self) -> None:
+        state = (self.report(), self._versions, self.is_busy)
+        if state != self._published:
+            self._published = state
+            self._changed()
+
+
+def _version_devices(served: ServedVolume | None) -> frozenset[str]:
+    return frozenset(each.device for each in (() if served is None else served.versions))
