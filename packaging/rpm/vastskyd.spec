@@ -26,9 +26,12 @@ Requires:       systemd-udev
 Requires:       util-linux-core
 Requires:       vastsky-client = %{version}-%{release}
 Recommends:     polkit
+Recommends:     python3dist(pyfuse3)
+Recommends:     restic >= 0.18
 Recommends:     smartmontools
 Suggests:       etcd
 Suggests:       iscsi-initiator-utils
+Suggests:       openssh-clients
 Suggests:       vastskyd-doc
 %{?systemd_requires}
 

@@ -1,0 +1,43 @@
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.backups.volume import Volume, cheapen_key, children, restic
+from tests.requirements import CAP_SYS_ADMIN, require_capability, require_program
+from tools import backup_programs
+
+
+@pytest.fixture(scope="session")
+def program_environment(tmp_path_factory):
+    require_capability(CAP_SYS_ADMIN, "mount FUSE file systems")
+    require_program("mmdebstrap", "mmdebstrap")
+    if not any(backup_programs.DEBIAN_MODULES.glob("pyfuse3*")):
+        pytest.skip("pyfuse3 is missing: apt install python3-pyfuse3")
+    return backup_programs.environment(tmp_path_factory.mktemp("programs"))
+
+
+@pytest.fixture
+def programs(program_environment, monkeypatch):
+    """Provides restic and pyfuse3, and checks that the test leaves nothing behind."""
+    for name, value in program_environment.items():
+        monkeypatch.setenv(name, value)
+    before = set(children())
+    yield
+    assert set(children()) <= before
+    assert "vastsky-backup" not in Path("/proc/mounts").read_text()
+    assert not [fd for fd in Path("/proc/self/fd").iterdir() if "secret" in os.path.realpath(fd)]
+
+
+@pytest.fixture(scope="session")
+def empty_repository(program_environment, tmp_path_factory):
+    path = tmp_path_factory.mktemp("empty") / "repository"
+    restic(path, "init", env=program_environment)
+    cheapen_key(path)
+    return path
+
+
+@pytest.fixture
+def volume(programs, empty_repository, tmp_path):
+    """A volume with an initialized folder target."""
+    return Volume(tmp_path).with_repositories(empty_repository)

@@ -1,0 +1,1 @@
+"""Backs volumes up to restic repositories. docs/internals/backups.md describes the format."""

@@ -1,0 +1,113 @@
+"""Converts between backups or catalog entries and the tags of restic's snapshots."""
+
+from dataclasses import dataclass, field
+
+import msgspec
+
+from vastskyd.backups.pieces import check_format
+from vastskyd.backups.values import FORMAT, Backup, Name, Number, Source, VolumeIdText
+from vastskyd.model.errors import DECODE_ERRORS, DamagedError
+from vastskyd.model.record import Record
+
+
+class Summary(Record):
+    total_bytes_processed: int = -1
+    data_added_packed: int = 0
+
+
+class Snapshot(Record):
+    """An element of `restic snapshots --json`."""
+
+    id: str
+    hostname: str = ""
+    tags: tuple[str, ...] = ()
+    summary: Summary = Summary()
+
+
+class CatalogEntry(Record):
+    volume_id: VolumeIdText
+    name: Name
+    number: Number
+    """The highest number marks the volume's latest name."""
+
+
+@dataclass
+class Listing:
+    """The contents of a volume's repository."""
+
+    complete: list[Backup] = field(default_factory=list)
+    incomplete: list[Backup] = field(default_factory=list)
+
+    def next_number(self) -> int:
+        return 1 + max((each.number for each in (*self.complete, *self.incomplete)), default=0)
+
+
+def backup_tags(
+    source: Source, label: str, number: int, data_bytes: int, total_bytes: int
+) -> tuple[str, ...]:
+    """`total_bytes` is the size of all files. After a read error, restic saves a snapshot without
+    the file; the difference to its summary identifies such a snapshot."""
+    return _tags(
+        volume=source.volume.name,
+        label=label,
+        number=number,
+        content=source.content,
+        made_s=float(source.made_s),
+        size_bytes=source.volume.size_bytes,
+        data_bytes=data_bytes,
+        total_bytes=total_bytes,
+        scheduled=int(source.scheduled),
+    )
+
+
+def catalog_tags(name: str, number: int) -> tuple[str, ...]:
+    return _tags(name=name, number=number)
+
+
+def decode_snapshots(encoded: bytes) -> list[Snapshot]:
+    try:
+        return msgspec.json.decode(encoded, type=list[Snapshot])
+    except DECODE_ERRORS:
+        raise DamagedError("restic returned an invalid list of snapshots") from None
+
+
+def list_backups(snapshots: list[Snapshot], volume_id: str) -> Listing:
+    """Snapshots without valid tags are not backups, and are neither listed nor removed."""
+    listing = Listing()
+    for snapshot in snapshots:
+        tags = _members(snapshot)
+        known = {"id": snapshot.id, "volume_id": snapshot.hostname}
+        added = {"added_bytes": snapshot.summary.data_added_packed}
+        try:
+            backup = msgspec.convert(tags | known | added, Backup, strict=False)
+        except msgspec.ValidationError:
+            continue
+        if backup.volume_id == volume_id:
+            complete = tags.get("total_bytes") == str(snapshot.summary.total_bytes_processed)
+            (listing.complete if complete else listing.incomplete).append(backup)
+    listing.complete.sort(key=lambda each: (each.number, each.made_s))
+    return listing
+
+
+def list_catalog(snapshots: list[Snapshot]) -> list[CatalogEntry]:
+    """Returns the entries in ascending order of their numbers."""
+    entries = []
+    for snapshot in snapshots:
+        members = _members(snapshot) | {"volume_id": snapshot.hostname}
+        try:
+            entries.append(msgspec.convert(members, CatalogEntry, strict=False))
+        except msgspec.ValidationError:
+            continue
+    return sorted(entries, key=lambda each: each.number)
+
+
+def _tags(**members: object) -> tuple[str, ...]:
+    return (f"vastsky={FORMAT}", *(f"{key}={value}" for key, value in members.items()))
+
+
+def _members(snapshot: Snapshot) -> dict[str, str]:
+    members = dict(tag.partition("=")[::2] for tag in snapshot.tags)
+    if "vastsky" not in members:
+        return {}
+    check_format(members["vastsky"])
+    return members

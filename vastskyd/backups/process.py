@@ -1,0 +1,199 @@
+"""Supervises one restic process: reads its output, and stops it if it is cancelled or stuck."""
+
+import fcntl
+import io
+import os
+import re
+import select
+import signal
+import subprocess
+import time
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from threading import Event
+from typing import TYPE_CHECKING, Final
+
+from vastskyd.backups.failures import explain, is_permanent, message_of
+from vastskyd.model.backup_access import BackupAccess
+from vastskyd.model.errors import CancelledError
+from vastskyd.model.units import KIB, MIB
+
+if TYPE_CHECKING:
+    from _typeshed import WriteableBuffer
+
+POLL_MS: Final = 100
+STOP_LIMIT_S: Final = 10.0
+_LINES_MAX: Final = 200
+_LINE_MAX_BYTES: Final = 8 * KIB
+# Less I/O and CPU time than this within the time limit counts as no progress.
+_ACTIVE_BYTES: Final = 64 * KIB
+_ACTIVE_CPU_SHARE: Final = 0.02
+# The reports of internal/backend/retry.
+_RETRY: Final = re.compile(r"(\w+\(.*?\)) (returned error, retrying|operation successful|failed:)")
+
+
+@dataclass(frozen=True)
+class Limits:
+    cancel: Event
+    patience_s: float
+    """How long the target may fail or stay silent. restic itself retries for 15 minutes."""
+
+    def check_cancelled(self) -> None:
+        if self.cancel.is_set():
+            raise CancelledError("the backup operation was cancelled")
+
+
+class Process(io.RawIOBase):
+    """The standard output of a running restic. Closing it stops restic."""
+
+    def __init__(
+        self,
+        child: "subprocess.Popen[bytes]",
+        access: BackupAccess,
+        limits: Limits,
+        waits_for_source: Callable[[], bool],
+    ) -> None:
+        assert child.stdout and child.stderr  # noqa: S101, PT018 - for mypy
+        self._child = child
+        self._access = access
+        self._limits = limits
+        self._waits_for_source = waits_for_source
+        self._output, self._errors = child.stdout.fileno(), child.stderr.fileno()
+        with suppress(OSError):
+            fcntl.fcntl(self._output, fcntl.F_SETPIPE_SZ, MIB)
+        self._open = {self._output, self._errors}
+        self._poll = select.poll()
+        for fd in self._open:
+            self._poll.register(fd, select.POLLIN)
+        self.messages: deque[str] = deque(maxlen=_LINES_MAX)
+        self._partial_line = b""
+        self._failing_since_s: dict[str, float] = {}
+        self._piped_bytes = 0
+        self._usage = (0, 0.0)
+        self._active_s = self._checked_s = time.monotonic()
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: "WriteableBuffer") -> int:
+        """Returns 0 only after restic has closed both of its outputs."""
+        while self._open:
+            self._limits.check_cancelled()
+            ready = {fd for fd, _ in self._poll.poll(POLL_MS)}
+            if self._errors in ready:
+                self._read_messages()
+            self._check_progress()
+            if self._output in ready:
+                if count := os.readv(self._output, [buffer]):
+                    self._piped_bytes += count
+                    if count > 4 * KIB:  # data, rather than a periodic status line
+                        self._active_s = time.monotonic()
+                    return count
+                self._at_end(self._output)
+        return 0
+
+    def finish(self, *accepted: int) -> None:
+        """Discards the remaining output, and raises an error unless restic exits with 0 or one of
+        the accepted statuses."""
+        while self.read(64 * KIB):
+            pass
+        self.close()
+        if self._child.returncode not in (0, *accepted):
+            raise explain(self._access, self._child.returncode, self.messages)
+
+    def close(self) -> None:
+        """On SIGTERM restic removes its lock, provided that its output does not block."""
+        if self.closed:
+            return
+        super().close()
+        try:
+            if self._open:
+                os.kill(self._child.pid, signal.SIGTERM)
+            deadline_s = time.monotonic() + STOP_LIMIT_S
+            while self._open and time.monotonic() < deadline_s:
+                for fd, _ in self._poll.poll(POLL_MS):
+                    if not os.read(fd, MIB):
+                        self._at_end(fd)
+        finally:
+            kill_group(self._child)
+
+    def _at_end(self, fd: int) -> None:
+        self._open.remove(fd)
+        self._poll.unregister(fd)
+
+    def _read_messages(self) -> None:
+        content = os.read(self._errors, 64 * KIB)
+        self._piped_bytes += len(content)
+        if not content:
+            self._at_end(self._errors)
+        *lines, rest = (self._partial_line + (content or b"\n")).split(b"\n")
+        self._partial_line = rest[:_LINE_MAX_BYTES]
+        for raw in lines:
+            if line := message_of(raw[:_LINE_MAX_BYTES]):
+                self._note(line)
+
+    def _note(self, line: str) -> None:
+        self.messages.append(line)
+        if not (found := _RETRY.match(line)):
+            return
+        operation, outcome = found.groups()
+        if outcome == "returned error, retrying":
+            if is_permanent(self._access, line):
+                raise explain(self._access, None, [line])
+            if len(self._failing_since_s) < _LINES_MAX:
+                self._failing_since_s.setdefault(operation, time.monotonic())
+            return
+        self._failing_since_s.pop(operation, None)
+        if outcome == "operation successful":  # its errors must not explain a later failure
+            others = [each for each in self.messages if not each.startswith(operation)]
+            self.messages = deque(others, maxlen=_LINES_MAX)
+
+    def _check_progress(self) -> None:
+        now_s, patience_s = time.monotonic(), self._limits.patience_s
+        if now_s - self._checked_s < POLL_MS / 1000:
+            return
+        if now_s - self._checked_s > patience_s / 2:  # the caller was busy, and restic waited
+            self._active_s = now_s
+        self._checked_s = now_s
+        try:
+            io_bytes, cpu_s = _usage(self._child.pid)
+        except OSError:  # it has exited, or the kernel does not account I/O
+            self._active_s = now_s
+        else:
+            io_bytes -= self._piped_bytes
+            if (
+                io_bytes - self._usage[0] > _ACTIVE_BYTES
+                or cpu_s - self._usage[1] > _ACTIVE_CPU_SHARE * patience_s
+                or self._waits_for_source()
+            ):
+                self._usage, self._active_s = (io_bytes, cpu_s), now_s
+        if now_s - min([self._active_s, *self._failing_since_s.values()]) > patience_s:
+            raise explain(self._access, None, self.messages)
+
+
+def kill_group(child: "subprocess.Popen[bytes]") -> None:
+    """Kills a session leader that has not been reaped, and its children. A process in
+    uninterruptible I/O is left to exit when that ends."""
+    with suppress(ProcessLookupError):
+        os.killpg(child.pid, signal.SIGKILL)
+    for pipe in (child.stdin, child.stdout, child.stderr):
+        if pipe is not None:
+            with suppress(BrokenPipeError):
+                pipe.close()
+    with suppress(subprocess.TimeoutExpired):
+        child.wait(STOP_LIMIT_S)
+
+
+def process_status(pid: int) -> list[str]:
+    """Returns the fields of proc_pid_stat(5) from the third, the state."""
+    return Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
+
+
+def _usage(pid: int) -> tuple[int, float]:
+    """Returns the bytes that a process has read and written, and its CPU time."""
+    counters = Path(f"/proc/{pid}/io").read_text().split()
+    ticks = sum(map(int, process_status(pid)[11:13]))
+    return int(counters[1]) + int(counters[3]), ticks / os.sysconf("SC_CLK_TCK")

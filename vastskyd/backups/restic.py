@@ -1,0 +1,237 @@
+"""Runs restic commands on one repository of a target."""
+
+import io
+import os
+import re
+import shutil
+import socket
+import subprocess
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from functools import cache
+from pathlib import Path
+from typing import Final, TypeVar
+
+import msgspec
+
+from vastskyd.backups.failures import NotWritableError, explain
+from vastskyd.backups.listing import Snapshot, decode_snapshots
+from vastskyd.backups.process import Limits, Process
+from vastskyd.model.backup_access import BackupAccess, target_kind
+from vastskyd.model.errors import (
+    DECODE_ERRORS,
+    BusyError,
+    DamagedError,
+    DeviceError,
+    NoSpaceError,
+)
+from vastskyd.model.record import Record
+from vastskyd.model.units import MIB
+
+VERSION_MIN: Final = (0, 18)
+OUTPUT_MAX_BYTES: Final = 64 * MIB
+_LOCKS_MAX: Final = 64
+_LOCK_LIFETIME: Final = timedelta(minutes=30)
+_INHERITED: Final = ("PATH", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "GOMAXPROCS")
+_PROXIES: Final = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
+
+T = TypeVar("T")
+
+
+class _Lock(Record):
+    hostname: str
+    pid: int
+    time: datetime
+
+
+class Repository:
+    """The restic repository `name` below a target's URL."""
+
+    def __init__(
+        self, access: BackupAccess, name: str, limits: Limits, cache_dir: Path | None
+    ) -> None:
+        self._access = access
+        self._url = f"{access.url.rstrip('/')}/{name}"
+        self._limits = limits
+        self._cache_dir = cache_dir
+
+    @contextmanager
+    def start(
+        self, *arguments: str, cwd: str = "/", waits_for_source: Callable[[], bool] = bool
+    ) -> Iterator[Process]:
+        """Starts a command. It is stopped when the context exits or the calling thread dies."""
+        self._limits.check_cancelled()
+        program, version = find_restic()
+        with ExitStack() as stack:
+            options, environment = self._settings(stack, version)
+            try:
+                child = subprocess.Popen(
+                    ["setpriv", "--pdeathsig=TERM", "--", program, *options, *arguments],
+                    stdin=subprocess.DEVNULL,
+                    stdout=subprocess.PIPE,
+                    stderr=subprocess.PIPE,
+                    cwd=cwd,
+                    env=environment | {"PWD": cwd},
+                    start_new_session=True,
+                )
+            except OSError as error:
+                raise DeviceError(f"cannot start restic: {error}") from None
+            yield stack.enter_context(Process(child, self._access, self._limits, waits_for_source))
+
+    def run(self, *arguments: str, limit_bytes: int = OUTPUT_MAX_BYTES, cwd: str = "/") -> bytes:
+        """Runs a command and returns its output."""
+        with self.start(*arguments, cwd=cwd) as process:
+            return read_all(process, limit_bytes)
+
+    def snapshots(self) -> list[Snapshot]:
+        with self.start("snapshots", "--json", "--no-lock") as process:
+            output = read_all(process, OUTPUT_MAX_BYTES)
+            # restic reports success with an empty list in this case (cmd/restic/find.go).
+            if any(line.startswith("could not load snapshots") for line in process.messages):
+                raise explain(self._access, 1, process.messages)
+        return decode_snapshots(output)
+
+    def locking(self, action: Callable[[], T]) -> T:
+        """Runs an action that locks the repository, removing stale locks if they prevent it."""
+        try:
+            return action()
+        except BusyError:
+            if not self._can_unlock():
+                raise
+        self.run("unlock")
+        return action()
+
+    def reading(self, action: Callable[[Sequence[str]], T]) -> T:
+        """Runs an action with a lock, which keeps a prune from moving its data, or without one if
+        the target is read-only or full. The action receives restic's options."""
+        try:
+            return self.locking(lambda: action(()))
+        except (NotWritableError, NoSpaceError) as error:
+            if not re.search(r"<lock/|unable to create lock", error.message):
+                raise
+        return action(("--no-lock",))
+
+    def _can_unlock(self) -> bool:
+        """`restic unlock` tests whether a local lock's process exists by sending it SIGHUP
+        (internal/restic/lock_unix.go). After a reboot, another program may have that PID."""
+        ids = re.findall(rb"^[0-9a-f]{64}$", self.run("list", "locks", "--no-lock"), re.MULTILINE)
+        if len(ids) > _LOCKS_MAX:
+            return False
+        for each in ids:
+            try:
+                encoded = self.run("cat", "lock", "--no-lock", each.decode(), limit_bytes=MIB)
+                lock = msgspec.json.decode(encoded, type=_Lock)
+            except (DamagedError, *DECODE_ERRORS):  # removed meanwhile, or restic ignores it too
+                continue
+            if lock.hostname == socket.gethostname() and _would_signal_stranger(lock):
+                return False
+        return True
+
+    def _settings(
+        self, stack: ExitStack, version: tuple[int, int]
+    ) -> tuple[list[str], dict[str, str]]:
+        """Returns restic's options and environment. No secret is an argument or a file on disk."""
+        access = self._access
+        environment = {name: os.environ.get(name, "") for name in (*_INHERITED, *_PROXIES)} | {
+            "RESTIC_REPOSITORY": self._url,
+            "RESTIC_PASSWORD_FILE": _memory_file(stack, access.password),
+            "RESTIC_PROGRESS_FPS": "2",
+            "AWS_ACCESS_KEY_ID": access.s3_access_key,
+            "AWS_SECRET_ACCESS_KEY": access.s3_secret_key,
+            "AWS_DEFAULT_REGION": access.s3_region,
+            "RESTIC_REST_USERNAME": access.rest_user,
+            "RESTIC_REST_PASSWORD": access.rest_password,
+        }
+        # Each mount has a new device number, which would make restic store all directories again.
+        # It rejects unknown features, so this one is set only for releases known to have it.
+        if version <= (0, 19):
+            environment["RESTIC_FEATURES"] = "device-id-for-hardlinks"
+        options = ["--no-cache"]
+        if self._cache_dir is not None:
+            options = [f"--cache-dir={self._cache_dir.absolute()}", "--cleanup-cache"]
+        if access.ca_certificate:
+            options.append(f"--cacert={_memory_file(stack, access.ca_certificate)}")
+        if target_kind(access.url) == "sftp":
+            options.append(f"--option=sftp.args={self._ssh_arguments(stack)}")
+        return options, {name: value for name, value in environment.items() if value}
+
+    def _ssh_arguments(self, stack: ExitStack) -> str:
+        if shutil.which("ssh") is None:
+            raise DeviceError("sftp targets need ssh", hint="install the package openssh-client")
+        settings = {
+            "BatchMode": "yes",
+            "IdentitiesOnly": "yes",
+            "IdentityFile": _memory_file(stack, self._access.ssh_key),
+            "StrictHostKeyChecking": "yes",
+            "UserKnownHostsFile": _memory_file(stack, self._access.ssh_known_hosts),
+            "GlobalKnownHostsFile": os.devnull,
+            "UpdateHostKeys": "no",
+            "ConnectTimeout": max(1, round(self._limits.patience_s / 2)),
+            "ServerAliveInterval": max(1, round(self._limits.patience_s / 4)),
+        }
+        return " ".join(["-Fnone", *(f"-o{name}={value}" for name, value in settings.items())])
+
+
+def read_all(process: Process, limit_bytes: int) -> bytes:
+    output = bytearray()
+    while content := process.read(io.DEFAULT_BUFFER_SIZE * 8):
+        output += content
+        if len(output) > limit_bytes:
+            raise DamagedError(f"the repository returned more than {limit_bytes} bytes of metadata")
+    process.finish()
+    return bytes(output)
+
+
+def read_lines(process: Process) -> Iterator[bytes]:
+    """Yields the output's lines; very long ones are split."""
+    reader = io.BufferedReader(process)
+    try:
+        yield from iter(lambda: reader.readline(MIB), b"")
+    finally:
+        with suppress(ValueError):
+            reader.detach()
+
+
+def find_restic() -> tuple[str, tuple[int, int]]:
+    """Returns restic's path and version."""
+    program = shutil.which("restic")
+    if program is None:
+        raise DeviceError("backups need restic", hint="install the package restic on this host")
+    return program, _version(program)
+
+
+@cache
+def _version(program: str) -> tuple[int, int]:
+    try:
+        done = subprocess.run([program, "version"], capture_output=True, timeout=120, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise DeviceError(f"cannot run {program}: {error}", hint="reinstall restic") from None
+    found = re.match(rb"restic (\d+)\.(\d+)", done.stdout)
+    version = (int(found[1]), int(found[2])) if found else (0, 0)
+    if version < VERSION_MIN:
+        raise DeviceError(
+            "backups need restic {}.{} or later, and {} is {}".format(
+                *VERSION_MIN, program, "version {}.{}".format(*version) if found else "unknown"
+            ),
+            hint="install a newer restic, such as that of Debian 13",
+        )
+    return version
+
+
+def _would_signal_stranger(lock: _Lock) -> bool:
+    if datetime.now(UTC) - lock.time > _LOCK_LIFETIME:  # restic tests the age first
+        return False
+    try:
+        return Path(f"/proc/{lock.pid}/comm").read_bytes() != b"restic\n"
+    except OSError:
+        return lock.pid <= 0  # kill(2) would signal a group
+
+
+def _memory_file(stack: ExitStack, text: str) -> str:
+    """Returns a path to the text that also works for ssh, which closes inherited descriptors."""
+    file = stack.enter_context(open(os.memfd_create("secret"), "wb"))  # noqa: SIM115
+    os.fchmod(file.fileno(), 0o600)
+    file.write(f"{text}\n".encode())
+    file.flush()
+    return f"/proc/{os.getpid()}/fd/{file.fileno()}"

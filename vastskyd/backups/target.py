@@ -1,0 +1,425 @@
+"""Provides the operations on a backup target."""
+
+import io
+import os
+import re
+import tempfile
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from threading import Event
+from typing import Final
+
+import msgspec
+
+from vastskyd.backups.archive import CHUNK_BYTES, read_pieces
+from vastskyd.backups.failures import NoRepositoryError
+from vastskyd.backups.listing import (
+    CatalogEntry,
+    Listing,
+    Snapshot,
+    Summary,
+    backup_tags,
+    catalog_tags,
+    list_backups,
+    list_catalog,
+)
+from vastskyd.backups.pieces import (
+    MANIFEST_MAX_BYTES,
+    MANIFEST_NAME,
+    Manifest,
+    decode_manifest,
+    plan,
+)
+from vastskyd.backups.process import Limits
+from vastskyd.backups.restic import Repository, read_lines
+from vastskyd.backups.retention import expired
+from vastskyd.backups.values import (
+    Backup,
+    Name,
+    Progress,
+    Retention,
+    Source,
+    Time,
+    VolumeIdText,
+    VolumeInfo,
+)
+from vastskyd.backups.view import View, open_view
+from vastskyd.model.backup_access import BackupAccess, check_access, target_kind
+from vastskyd.model.errors import (
+    DECODE_ERRORS,
+    ConflictError,
+    DamagedError,
+    DeviceError,
+    ExistsError,
+    InvalidError,
+    NoSpaceError,
+    NotFoundError,
+)
+from vastskyd.model.ids import snapshot_name
+from vastskyd.model.record import Record
+
+_ZEROS: Final = bytes(CHUNK_BYTES)
+_IDS_PER_COMMAND: Final = 500
+_NAMESAKES_MAX: Final = 32
+_INCOMPLETE_STATUS: Final = 3
+
+
+class _Message(Record):
+    """A line of `restic backup --json` or `restic check --json`."""
+
+    message_type: str = ""
+    bytes_done: int = 0
+    snapshot_id: str = ""
+    total_bytes_processed: int = -1
+    data_added_packed: int = 0
+    broken_packs: tuple[str, ...] | None = None
+
+
+def _ignore_progress(done: int, total: int) -> None:
+    pass
+
+
+class Target:
+    """A catalog and one restic repository for each volume.
+
+    Operations block. They end with CancelledError when `cancel` is set, and with UnreachableError
+    when the target has failed or been silent for `patience_s`.
+    """
+
+    def __init__(
+        self,
+        access: BackupAccess,
+        cache_dir: Path | None = None,
+        cancel: Event | None = None,
+        patience_s: float = 60,
+    ) -> None:
+        check_access(access)
+        self._access = access
+        self._cache_dir = cache_dir
+        self._limits = Limits(cancel or Event(), patience_s)
+        self._catalog = Repository(access, "catalog", self._limits, cache_dir)
+
+    def initialize(self) -> bool:
+        """Creates the catalog unless it exists, and returns whether it did. Nothing else creates
+        one, so that backups never fill the mount point of an unmounted file system."""
+        with suppress(NoRepositoryError):
+            self.check()
+            return False
+        url = self._access.url
+        if target_kind(url) == "folder" and not Path(url).parent.is_dir():
+            raise NotFoundError(
+                f"{Path(url).parent} is not a folder", hint="create it, or mount its file system"
+            )
+        self._catalog.run("init")
+        return True
+
+    def check(self) -> None:
+        """Raises an error unless the catalog can be read."""
+        self._entries()
+
+    def volumes(self) -> dict[str, str]:
+        """Returns the latest name of each volume in the catalog, by id."""
+        return {each.volume_id: each.name for each in self._entries()}
+
+    def backups(self, volume_id: str) -> list[Backup]:
+        """Returns a volume's complete backups, oldest first."""
+        return self._listing(volume_id).complete
+
+    def find(self, name: str) -> Backup:
+        """Returns the backup VOLUME@LABEL, or the newest of VOLUME, which is a name or an id."""
+        volume, _, label = name.partition("@")
+        entries = [each for each in self._entries() if volume in (each.name, each.volume_id)]
+        ids = sorted({each.volume_id for each in entries})
+        found: list[Backup] = []
+        if len(ids) <= _NAMESAKES_MAX:
+            for volume_id in ids:
+                backups = self.backups(volume_id)
+                found += [each for each in backups if label in ("", each.label)][-1:]
+            ids = [each.volume_id for each in found]
+        if len(ids) > (1 if label else _NAMESAKES_MAX):
+            raise ConflictError(
+                f"{len(ids)} volumes in the target were named {volume}",
+                hint=f"use a volume id instead of the name: {', '.join(ids[:_NAMESAKES_MAX])}",
+            )
+        if not found:
+            raise NotFoundError(
+                f"backup target {self._access.url} has no backup {name[:200]!r}",
+                hint="`vastskyctl backup list` shows the backups",
+            )
+        return max(found, key=lambda each: each.made_s)
+
+    def describe(self, backup: Backup) -> VolumeInfo:
+        return self._manifest(backup).volume
+
+    def back_up(self, source: Source, progress: Progress | None = None) -> Backup:
+        """Stores a snapshot, unless the target has it already. Only changed pieces are read if the
+        target has a backup of the source's base."""
+        _check_source(source)
+        volume = source.volume
+        repository = self._repository(volume.id)
+        with open_view(source.device, volume.size_bytes, self._limits) as view:
+            try:
+                listing = list_backups(repository.snapshots(), volume.id)
+            except NoRepositoryError:
+                listing = Listing()
+                self._register(volume)
+                repository.run("init")
+            else:
+                if not listing.complete or listing.complete[-1].volume != volume.name:
+                    self._register(volume)
+            for each in listing.complete:
+                if (each.content, each.made_s) == (source.content, source.made_s):
+                    return each
+            return self._store(source, listing, view, progress or _ignore_progress)
+
+    def apply_retention(self, volume_id: str, keep: Retention) -> list[Backup]:
+        """Removes expired and incomplete backups, and returns the former."""
+        listing = self._listing(volume_id)
+        removed = expired(listing.complete, keep)
+        self._forget(volume_id, [*listing.incomplete, *removed])
+        return removed
+
+    def delete(self, backup: Backup) -> None:
+        """Removes a backup. `prune` frees its space."""
+        self._forget(backup.volume_id, [backup])
+
+    def prune(self, volume_id: str) -> None:
+        """Frees the space that no complete backup uses."""
+        self._forget(volume_id, self._listing(volume_id).incomplete)
+        repository = self._repository(volume_id)
+        try:
+            repository.locking(lambda: repository.run("prune", "--quiet"))
+        except NoRepositoryError:
+            self.check()
+        except NoSpaceError:  # delete only the packs that need no copying
+            repository.locking(lambda: repository.run("prune", "--quiet", "--max-repack-size=0"))
+
+    def verify(
+        self, volume_id: str, part: int = 1, parts: int = 1, progress: Progress | None = None
+    ) -> None:
+        """Checks the structure of a volume's backups, and reads one of `parts` parts of their data.
+        Raises DamagedError. Progress is counted in restic's pack files."""
+        if not 1 <= part <= parts <= 256:
+            raise InvalidError(f"cannot verify part {part} of {parts}; at most 256 are possible")
+        repository = self._repository(volume_id)
+
+        def check(options: Sequence[str]) -> None:
+            with repository.start("check", f"--read-data-subset={part}/{parts}", *options) as run:
+                for line in read_lines(run):
+                    if progress and (found := re.search(rb"(\d{1,12}) / (\d{1,12}) packs", line)):
+                        progress(int(found[1]), int(found[2]))
+                run.finish()
+
+        try:
+            repository.reading(check)
+        except NoRepositoryError:
+            self.check()
+            raise NotFoundError(
+                f"backup target {self._access.url} has no backups of volume {volume_id}"
+            ) from None
+
+    def repair(self, volume_id: str) -> list[Backup]:
+        """Removes damaged data, and returns the backups that lack data as a result. The next backup
+        stores again what the volume still has, which also completes older backups."""
+        repository = self._repository(volume_id)
+        repository.locking(lambda: repository.run("repair", "index", "--quiet"))
+        with repository.start("check", "--read-data", "--json") as run:
+            packs = [pack for line in read_lines(run) for pack in _message(line).broken_packs or ()]
+            run.finish(1)
+        for first in range(0, len(packs), _IDS_PER_COMMAND):
+            # restic saves copies of the packs in its working directory.
+            with tempfile.TemporaryDirectory(prefix="vastsky-repair-") as scratch:
+                ids = packs[first : first + _IDS_PER_COMMAND]
+                repository.run("repair", "packs", "--quiet", "--", *ids, cwd=scratch)
+        damaged, current = set(), b""
+        with repository.start("repair", "snapshots", "--dry-run", "--no-lock") as run:
+            for line in read_lines(run):
+                if found := re.match(rb"snapshot ([0-9a-f]{8}) of ", line):
+                    current = found[1]
+                elif line.startswith((b"would save new snapshot", b"would delete empty")):
+                    damaged.add(current.decode())
+            run.finish()
+        return [each for each in self.backups(volume_id) if each.id[:8] in damaged]
+
+    def restore(
+        self, backup: Backup, write: Callable[[int, bytes], None], progress: Progress | None = None
+    ) -> None:
+        """Passes the backup's data to `write` with its offsets, in ascending order. Zeros are
+        skipped, so the destination must read as zeros beforehand."""
+        manifest = self._manifest(backup)
+        repository = self._repository(backup.volume_id)
+        report = progress or _ignore_progress
+
+        def dump(options: Sequence[str]) -> None:
+            with repository.start("dump", *options, backup.id, "/pieces") as run:
+                reader = io.BufferedReader(run)
+                done_bytes = 0
+
+                def read(length: int) -> bytes:
+                    content = reader.read(length)
+                    if len(content) < length:
+                        run.finish()  # restic's own error is the more precise one
+                    return content
+
+                for offset, content in read_pieces(read, manifest):
+                    if not _ZEROS.startswith(content):
+                        write(offset, content)
+                    done_bytes += len(content)
+                    report(done_bytes, backup.data_bytes)
+                run.finish()
+
+        repository.reading(dump)
+
+    def extract(self, backup: Backup, path: Path, progress: Progress | None = None) -> None:
+        """Restores into a new sparse file, which gets its name only when it is complete."""
+        if os.path.lexists(path):
+            raise ExistsError(f"{path} exists already", hint="choose another name, or remove it")
+        part = path.with_name(f".{path.name[:50]}.{os.urandom(4).hex()}.part")
+        try:
+            with open(part, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+
+                def write(offset: int, content: bytes) -> None:
+                    file.seek(offset)
+                    file.write(content)
+
+                file.truncate(backup.size_bytes)
+                self.restore(backup, write, progress)
+                file.flush()
+                os.fsync(file.fileno())
+            part.rename(path)
+            directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+            try:
+                os.fsync(directory)
+            finally:
+                os.close(directory)
+        except OSError as error:
+            raise DeviceError(
+                f"cannot write {path}: {error.strerror}", hint="choose another location"
+            ) from None
+        finally:
+            with suppress(OSError):
+                part.unlink()
+
+    def _repository(self, volume_id: str) -> Repository:
+        try:
+            msgspec.convert(volume_id, VolumeIdText)
+        except msgspec.ValidationError:
+            raise InvalidError(f"{volume_id[:100]!r} is not a volume id") from None
+        return Repository(self._access, volume_id, self._limits, self._cache_dir)
+
+    def _entries(self) -> list[CatalogEntry]:
+        return list_catalog(self._catalog.snapshots())
+
+    def _listing(self, volume_id: str) -> Listing:
+        try:
+            return list_backups(self._repository(volume_id).snapshots(), volume_id)
+        except NoRepositoryError:
+            self.check()
+            return Listing()
+
+    def _register(self, volume: VolumeInfo) -> None:
+        """Records the volume's name in the catalog."""
+        entries = [each for each in self._entries() if each.volume_id == volume.id]
+        if entries and entries[-1].name == volume.name:
+            return
+        tags = catalog_tags(volume.name, entries[-1].number + 1 if entries else 1)
+        command = ("backup", "--quiet", f"--host={volume.id}", f"--tag={','.join(tags)}")
+        # restic refuses an empty file.
+        content = ("--stdin-filename=name", "--stdin-from-command", "--", "echo", volume.name)
+        self._catalog.locking(lambda: self._catalog.run(*command, *content))
+
+    def _manifest(self, backup: Backup) -> Manifest:
+        encoded = self._repository(backup.volume_id).run(
+            "dump",
+            "--no-lock",
+            "--",
+            backup.id,
+            f"/{MANIFEST_NAME}",
+            limit_bytes=MANIFEST_MAX_BYTES,
+        )
+        manifest = decode_manifest(encoded)
+        stated = (manifest.volume.id, manifest.volume.size_bytes, manifest.data_bytes())
+        if (*stated, manifest.content, manifest.number) != (
+            *(backup.volume_id, backup.size_bytes, backup.data_bytes),
+            *(backup.content, backup.number),
+        ):
+            raise DamagedError(
+                f"the {MANIFEST_NAME} of backup {backup.name} does not match its tags",
+                hint="use another backup",
+            )
+        return manifest
+
+    def _parent(self, source: Source, listing: Listing) -> tuple[str, Manifest | None]:
+        """Returns restic's option for the backup of the source's base, and its manifest."""
+        bases = [each for each in listing.complete if each.content == source.base_content]
+        if bases:
+            with suppress(DamagedError, NotFoundError):
+                return f"--parent={bases[-1].id}", self._manifest(bases[-1])
+        return "--force", None
+
+    def _store(self, source: Source, listing: Listing, view: View, progress: Progress) -> Backup:
+        number = listing.next_number()
+        label = source.label
+        if any(each.label == label for each in listing.complete):  # the clock was set back
+            label = f"{label[:29]}-{number}"
+        parent_option, parent = self._parent(source, listing)
+        manifest = plan(source, number, parent)
+        encoded = msgspec.json.encode(manifest) + b"\n"
+        data_bytes = manifest.data_bytes()
+        tags = backup_tags(source, label, number, data_bytes, data_bytes + len(encoded))
+        command = ["backup", "--json", "--no-scan", "--ignore-inode", parent_option]
+        command += [f"--host={source.volume.id}", f"--tag={','.join(tags)}", "."]
+        repository = self._repository(source.volume.id)
+        path = view.mount(encoded)
+
+        def store() -> _Message:
+            summary = _Message()
+            with repository.start(*command, cwd=path, waits_for_source=view.is_blocked) as run:
+                for message in map(_message, read_lines(run)):
+                    view.check()
+                    if message.message_type == "summary":
+                        summary = message
+                    elif message.message_type == "status":
+                        progress(min(message.bytes_done, data_bytes), data_bytes)
+                view.check()
+                # restic also exits with this status after storing missing data again.
+                run.finish(_INCOMPLETE_STATUS)
+            return summary
+
+        summary = repository.locking(store)
+        stored = Snapshot(
+            id=summary.snapshot_id,
+            hostname=source.volume.id,
+            tags=tags,
+            summary=msgspec.convert(summary, Summary, from_attributes=True),
+        )
+        for backup in list_backups([stored], source.volume.id).complete:
+            progress(data_bytes, data_bytes)
+            return backup
+        raise DeviceError(f"restic did not read all of {source.device}", hint="try again")
+
+    def _forget(self, volume_id: str, backups: Sequence[Backup]) -> None:
+        repository = self._repository(volume_id)
+        for first in range(0, len(backups), _IDS_PER_COMMAND):
+            ids = [each.id for each in backups[first : first + _IDS_PER_COMMAND]]
+            repository.locking(partial(repository.run, "forget", "--quiet", "--", *ids))
+
+
+def _message(line: bytes) -> _Message:
+    try:
+        return msgspec.json.decode(line, type=_Message)
+    except DECODE_ERRORS:
+        return _Message()
+
+
+def _check_source(source: Source) -> None:
+    """Applies the checks of a later listing and restore, so that every backup can be read."""
+    snapshot_name(source.label)
+    try:
+        msgspec.convert(msgspec.to_builtins(source.volume), VolumeInfo)
+        msgspec.convert(source.content, Name)
+        msgspec.convert(source.made_s, Time)
+    except msgspec.ValidationError as error:
+        raise InvalidError(f"cannot back up this snapshot: {error}") from None

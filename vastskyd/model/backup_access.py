@@ -1,0 +1,129 @@
+"""Defines and validates the location and credentials of a backup target."""
+
+import re
+from typing import Final
+
+from vastskyd.model.errors import InvalidError
+from vastskyd.model.record import Record
+
+URL_LENGTH_MAX: Final = 1024
+SECRET_LENGTH_MAX: Final = 1024
+FILE_LENGTH_MAX: Final = 65536
+
+# Hosts and users become arguments of ssh, so neither may begin with a hyphen.
+_NAME = r"[A-Za-z0-9][A-Za-z0-9._-]*"
+_HOST = rf"(?:{_NAME}|\[[0-9A-Fa-f:.]+\])(?::(?P<port>[0-9]{{1,5}}))?"
+_USER = r"[A-Za-z0-9_][A-Za-z0-9._-]*"
+_PATH = r"[A-Za-z0-9._+=/-]"
+_FORMS: Final = {
+    "folder": ("/.+", "/FOLDER"),
+    "s3": (rf"s3:(?:https?://)?{_HOST}/{_NAME}(?:/{_PATH}*)?", "s3:https://HOST/BUCKET[/PATH]"),
+    "sftp": (
+        rf"sftp:(?:{_USER}@{_NAME}:{_PATH}+|//{_USER}@{_HOST}/{_PATH}+)",
+        "sftp:USER@HOST:/PATH or sftp://USER@HOST:PORT//PATH",
+    ),
+    "rest": (rf"rest:https?://{_HOST}(?:/{_PATH}*)?", "rest:https://HOST[/PATH]"),
+}
+_REQUIRED: Final = {
+    # Without keys, restic would use the credentials of the machine's cloud metadata service.
+    "s3": ("s3_access_key", "s3_secret_key"),
+    "sftp": ("ssh_key", "ssh_known_hosts"),
+}
+# For each member: its name in messages, and the kinds of target that use it.
+_MEMBERS: Final = {
+    "s3_access_key": ("S3 access key", ("s3",)),
+    "s3_secret_key": ("S3 secret key", ("s3",)),
+    "s3_region": ("S3 region", ("s3",)),
+    "rest_user": ("REST user", ("rest",)),
+    "rest_password": ("REST password", ("rest",)),
+    "ssh_key": ("SSH private key", ("sftp",)),
+    "ssh_known_hosts": ("SSH known hosts file", ("sftp",)),
+    "ca_certificate": ("CA certificate", ("s3", "rest")),
+}
+_FILES: Final = {
+    "ssh_key": "PRIVATE KEY-----",
+    "ssh_known_hosts": " ",
+    "ca_certificate": "-----BEGIN CERTIFICATE-----",
+}
+
+
+class BackupAccess(Record):
+    """Everything that is needed to open a backup target. Only `url` may be shown."""
+
+    url: str
+    password: str
+    """Encrypts the backups."""
+    s3_access_key: str = ""
+    s3_secret_key: str = ""
+    s3_region: str = ""
+    rest_user: str = ""
+    rest_password: str = ""
+    ssh_key: str = ""
+    """The content of a private key file without a passphrase."""
+    ssh_known_hosts: str = ""
+    """The server's public keys, in the format of known_hosts."""
+    ca_certificate: str = ""
+    """In PEM format; replaces the system's certificate authorities."""
+
+    def __repr__(self) -> str:
+        return f"BackupAccess(url={self.url!r}, ...)"
+
+
+def target_kind(url: str) -> str:
+    """Validates a target's URL and returns folder, s3, sftp or rest. Errors do not quote the URL,
+    which may contain a password.
+
+    >>> target_kind("sftp:backup@nas:/srv/vastsky")
+    'sftp'
+    """
+    kind = "folder" if url.startswith("/") else url.partition(":")[0]
+    if kind not in _FORMS:
+        raise InvalidError(
+            "a backup target is an absolute path, or a URL that begins with s3:, sftp: or rest:",
+            hint="for example /mnt/nas/vastsky or s3:https://s3.example.org/backups",
+        )
+    pattern, form = _FORMS[kind]
+    found = len(url) <= URL_LENGTH_MAX and url.isprintable() and re.fullmatch(pattern, url)
+    if (
+        not found
+        or ".." in url.split("/")
+        or not 0 < int(found.groupdict().get("port") or 1) < 65536
+    ):
+        rules = "" if kind == "folder" else ", passwords or characters other than A-Z a-z 0-9 ._+=-"
+        raise InvalidError(
+            f"the backup target does not have the form {form}",
+            hint=f"use at most {URL_LENGTH_MAX} printable characters, without '..'{rules}",
+        )
+    return kind
+
+
+def check_access(access: BackupAccess) -> None:
+    """Raises InvalidError unless the URL is valid and the credentials suit it."""
+    kind = target_kind(access.url)
+    if not access.password:
+        raise InvalidError("a backup target needs a password, which encrypts its backups")
+    _check_line("password", access.password)
+    for member, (title, kinds) in _MEMBERS.items():
+        text: str = getattr(access, member)
+        if not text:
+            if member in _REQUIRED.get(kind, ()):
+                raise InvalidError(f"an {kind} target needs an {title}")
+        elif kind not in kinds:
+            raise InvalidError(f"{kind} targets do not use the {title}", hint="omit it")
+        elif member not in _FILES:
+            _check_line(title, text)
+        elif len(text) > FILE_LENGTH_MAX or not text.isascii() or _FILES[member] not in text:
+            raise InvalidError(
+                f"the {title} is not valid",
+                hint=f"give the file's content: at most {FILE_LENGTH_MAX} ASCII characters",
+            )
+
+
+def _check_line(title: str, text: str) -> None:
+    # restic strips white space from a password file, but not from a typed password.
+    if len(text) > SECRET_LENGTH_MAX or not text.isprintable() or text != text.strip():
+        raise InvalidError(
+            f"the {title} is not valid",
+            hint=f"use one line of at most {SECRET_LENGTH_MAX} printable characters, without"
+            " leading or trailing spaces",
+        )
