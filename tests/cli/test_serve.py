@@ -1,10 +1,13 @@
 """Tests the requests that `vastskyctl volume serve` sends."""
 
+import msgspec
 import pytest
+from msgspec.structs import replace
 
 from tests.cli.conftest import Run
-from tests.dbus.fake_cluster import SERVED, FakeCluster
-from vastskyd.model.api import requests
+from tests.dbus.fake_cluster import SERVED, VOLUMES, FakeCluster
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.serving import ServiceKind, ServiceState
 
 
 @pytest.mark.parametrize(
@@ -29,9 +32,67 @@ def test_only_given_settings_are_sent(
     [
         ["--stop", "--initiator", "iqn.2020-01.org.example:a"],
         ["--stop", "--no-address"],
+        ["--stop", "--mount"],
+        ["--mount", "--initiator", "iqn.2020-01.org.example:a"],
+        ["--mount", "--unit", "a.service", "--no-units"],
+        ["--unit", "a.service"],
+        ["--mkfs"],
+        ["--owner", ""],
         ["--address", "192.0.2.10/24", "--no-address"],
     ],
 )
 def test_conflicting_options_are_refused(run: Run, cluster: FakeCluster, words: list[str]) -> None:
     assert run("volume", "serve", "data", *words).exit_code == 2
     assert not cluster.wanted
+
+
+def serving(cluster: FakeCluster, state: ServiceState, problem: str = "") -> views.ServiceView:
+    service = views.ServiceView(
+        kind=ServiceKind.MOUNT, state=state, address="192.0.2.11/24", gateway="",
+        mount_point="/srv/vastsky/data", owner="db", units=("db.service",), clients=2,
+        problem=problem,
+    )  # fmt: skip
+    cluster.volumes = (replace(VOLUMES[0], service=service),)
+    return service
+
+
+@pytest.mark.parametrize(
+    ("words", "changes"),
+    [
+        ("", {}),
+        ("--mkfs", {"mkfs": True}),
+        ("--unit b.service --unit a.service", {"units": ("b.service", "a.service")}),
+        ("--owner db --gateway 192.0.2.1", {"owner": "db", "gateway": "192.0.2.1"}),
+        ("--owner= --gateway= --no-units", {"owner": "", "gateway": "", "no_units": True}),
+    ],
+)  # fmt: skip
+def test_only_given_mount_settings_are_sent(
+    run: Run, cluster: FakeCluster, words: str, changes: dict[str, object]
+) -> None:
+    service = serving(cluster, ServiceState.SERVING)
+    done = run("volume", "serve", "data", "--mount", "--json", *words.split())
+    assert msgspec.json.decode(done.stdout, type=views.ServiceView) == service
+    assert requests.ServeMount(volume="data", **changes) in cluster.wanted
+
+
+def test_mount_waits_for_the_services_and_reports_their_failure(
+    run: Run, cluster: FakeCluster
+) -> None:
+    def fail_later(request: object) -> None:
+        if sum(isinstance(each, requests.ListVolumes) for each in cluster.asked) > 1:
+            serving(cluster, ServiceState.FAILED, "db.service has failed")
+
+    serving(cluster, ServiceState.STARTING)
+    cluster.refuse = fail_later
+    done = run("volume", "serve", "data", "--mount")
+    assert done.exit_code == 1
+    assert "db.service has failed" in done.stderr
+    assert run("volume", "serve", "data", "--mount", "--no-wait").exit_code == 0
+
+
+def test_show_describes_the_services(run: Run, cluster: FakeCluster) -> None:
+    serving(cluster, ServiceState.FAILED, "db.service has failed")
+    shown = " ".join(run("volume", "show", "data").stdout.split())
+    for text in ("failed, 2 clients", "point /srv/vastsky/data", "Problem db.service has failed"):
+        assert text in shown.replace(":", "")
+    assert "iSCSI" not in shown

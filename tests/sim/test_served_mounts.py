@@ -47,6 +47,13 @@ def test_changes_are_applied_without_stopping() -> None:
         assert served_on(cluster, "n2").serving == cluster.state_of("v").serving
         await cluster.do(requests.GrowVolume(volume="v", size_bytes=48 * MIB))
         await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+        await asyncio.sleep(1)
+        starts = steps_on(cluster, "n2").starts
+        await serve(cluster, mkfs=True)
+        await asyncio.sleep(1)
+        assert steps_on(cluster, "n2").starts == starts
+        with pytest.raises(ConflictError, match="expects volume v at /srv/vastsky/v"):
+            await cluster.ask(requests.RenameVolume(volume="v", name="w"))
         await serve(cluster, no_units=True, no_address=True, owner="")
         await cluster.ask(requests.RenameVolume(volume="v", name="w"))
         await cluster.until("renamed", 10, lambda: served_on(cluster, "n2", "w").name == "w")

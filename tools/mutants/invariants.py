@@ -11,6 +11,13 @@ def _cell(name: str) -> str:
 
 MUTANTS = (
     mutant(
+        "invariant-clients-are-cut-first",
+        "a fenced head fails I/O while the clients of a mounted volume can reach it",
+        f"{_PLANNING}/teardown.py",
+        ("[DisconnectInitiators(volume)] if seen is not None else []", "[]"),
+        "tests/sim/test_served_failures.py::test_no_io_fails_while_a_volume_is_served",
+    ),
+    mutant(
         "invariant-writes-proceed",
         "a pool does not grow on a host whose maintenance is still waiting",
         "vastskyd/manager/state/pool_growth.py",

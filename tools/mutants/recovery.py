@@ -86,6 +86,21 @@ MUTANTS = (
         "::test_a_fenced_head_disconnects_its_clients_before_their_writes_complete",
     ),
     mutant(
+        "recovery-serves-after-the-fence",
+        "a start that was in progress admits clients after the head was fenced",
+        "vastskyd/head/volume_services.py",
+        ("ends = old.served is not None and goal.served is None", "ends = False"),
+        "tests/sim/test_served_failures.py::test_a_start_in_progress_does_not_undo_the_fence",
+    ),
+    mutant(
+        "recovery-serves-before-mkfs-is-recorded",
+        "clients write to a file system that the next head may still create again",
+        "vastskyd/head/planning/serving.py",
+        ("if unlisted or serving.mount.create:", "if unlisted:"),
+        "tests/sim/test_served_mounts.py"
+        "::test_clients_are_admitted_only_after_the_file_system_is_recorded",
+    ),
+    mutant(
         "recovery-uses-a-mirror-before-its-resync",
         "a mirror that loses a leg during its resync is used while its legs differ",
         "vastskyd/head/planning/layouts/dm_mirror.py",

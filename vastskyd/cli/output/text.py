@@ -17,9 +17,9 @@ from vastskyd.model.record import Record
 
 _GAP = 2  # spaces between columns
 _COLOURS = {
-    "green": "ok online redundant in-sync done attached available passed",
+    "green": "ok online redundant in-sync done attached available passed serving",
     "yellow": "degraded rebuilding behind joining enrolling draining retiring creating fencing"
-    " attaching detaching unfenced running warning unknown",
+    " attaching detaching unfenced running starting warning unknown",
     "red": "critical unreachable failed failing stalled unavailable error",
 }
 _COLOUR_OF = {word: colour for colour, words in _COLOURS.items() for word in words.split()}

@@ -14,6 +14,7 @@ from vastskyd.cli.output.text import (
 )
 from vastskyd.model.api import views
 from vastskyd.model.cluster.records import ScrubResult, Transport
+from vastskyd.model.cluster.serving import ServiceKind
 from vastskyd.model.units import format_size
 
 _VERDICT_COLUMNS = (
@@ -50,7 +51,7 @@ def show_volume(view: views.VolumeView) -> None:
             ("Device", view.device),
             ("Transport", view.transport if view.transport is not Transport.NBD else ""),
             ("Initiators", ", ".join(view.initiators)),
-            ("iSCSI address", view.served_address),
+            *service_properties(view),
             ("Scrubbed", _scrubbed(view.scrubbed) if view.copies > 1 else ""),
             ("Snapshots", _schedule(view)),
             ("Space used", _space_used(view)),
@@ -66,6 +67,24 @@ def show_volume(view: views.VolumeView) -> None:
     if view.snapshots:
         say()
         print_snapshots([(view.name, each) for each in view.snapshots])
+
+
+def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
+    """Returns the rows that describe how the volume is served."""
+    service = view.service
+    if service is None or service.kind is ServiceKind.ISCSI:
+        return (("iSCSI address", view.served_address),)
+    clients = f", {service.clients} client{'' if service.clients == 1 else 's'}"
+    state = paint(service.state) + (clients if service.clients else "")
+    return (
+        ("Share" if service.kind is ServiceKind.SHARE else "Service", state),
+        ("Mount point", service.mount_point),
+        ("Owner", service.owner),
+        ("Units", ", ".join(service.units)),
+        ("Address", service.address),
+        ("Gateway", service.gateway),
+        ("Problem", service.problem),
+    )
 
 
 def print_snapshots(snapshots: Iterable[tuple[str, views.SnapshotView]]) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Collection
 import msgspec
 
 from vastskyd.head.planning.observed import ObservedDevices
-from vastskyd.model.cluster.serving import Serving, mount_point
+from vastskyd.model.cluster.serving import Serving, Share, mount_point
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.ports.volume_target import PreviousVersion, ServedVolume
 
@@ -43,7 +43,8 @@ def service_goal(
     unlisted = ", ".join(unit for unit in serving.units if unit not in allowed_units)
     # Until the manager has cleared `create`, another head could overwrite what clients write.
     if unlisted or serving.mount.create:
-        serving = Serving(initiators=(), user="", secret="", mount=serving.mount)
+        share = None if serving.share is None else Share()  # it determines the mount options
+        serving = Serving(initiators=(), user="", secret="", mount=serving.mount, share=share)
     served = ServedVolume(
         spec.id,
         device.device,
@@ -51,7 +52,7 @@ def service_goal(
         spec.name,
         device.size_bytes,
         history=f"{spec.id}.{0 if spec.pool is None else spec.pool.device}",
-        versions=() if serving.share is None else _versions(spec, observed),
+        versions=_versions(spec, observed) if serving.share and serving.share.smb else (),
     )
     refusal = unlisted and f"serve.units in this head's vastskyd.toml does not list {unlisted}"
     return ServiceGoal(served, settings=settings, refusal=refusal)

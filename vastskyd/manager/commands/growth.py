@@ -18,6 +18,7 @@ from vastskyd.manager.state.shares import is_share
 from vastskyd.model.api.requests import GrowVolume, RenameVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume, VolumeState
+from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.cluster.shares import share_name
 from vastskyd.model.errors import ConflictError, ExistsError
 from vastskyd.model.ids import volume_name
@@ -97,6 +98,12 @@ def rename_volume(context: PlanningContext, request: RenameVolume) -> None:
         )
     if is_share(volume):
         share_name(name)
+    if volume.serving is not None and volume.serving.units:
+        raise ConflictError(
+            f"{', '.join(volume.serving.units)} expects volume {volume.name} at"
+            f" {mount_point(volume.name)}",
+            hint=f"remove its units: `vastskyctl volume serve {volume.name} --mount --no-units`",
+        )
     check_head_release(context, volume, "rename it")
     context.records.put(msgspec.structs.replace(volume, name=name))
     message = f"volume {volume.name} is now named {name}"

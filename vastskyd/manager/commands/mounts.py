@@ -8,6 +8,7 @@ from vastskyd.manager.commands.service_checks import (
     checked_gateway,
 )
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.services import service_report
 from vastskyd.model.api.requests import ServeMount
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import (
@@ -60,13 +61,16 @@ def _changed(context: PlanningContext, volume: Volume, request: ServeMount) -> S
     address = checked_address(context, volume, request.address) or address
     kept_gateway = old.gateway if address else ""
     owner = mount.owner if request.owner is None else request.owner
+    report = None if old.mount is None else service_report(context, volume)
+    # Setting `create` stops the services, which a repeated command must not do.
+    create = mount.create or (request.mkfs and not (report and report.mounted))
     return msgspec.structs.replace(
         old,
         address=address,
         gateway=checked_gateway(
             address, kept_gateway if request.gateway is None else request.gateway
         ),
-        mount=Mount(create=mount.create or request.mkfs, owner=owner and owner_name(owner)),
+        mount=Mount(create=create, owner=owner and owner_name(owner)),
         units=() if request.no_units else _units(context, volume, request.units) or old.units,
     )
 

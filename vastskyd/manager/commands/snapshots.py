@@ -18,6 +18,7 @@ from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import find_snapshot, free_name, older_hosts, time_name
+from vastskyd.manager.state.services import how_to_detach
 from vastskyd.model.api.requests import (
     AttachSnapshot,
     CreateSnapshot,
@@ -151,7 +152,7 @@ def roll_back_volume(context: PlanningContext, request: RollBackVolume) -> None:
     if attachment is not None:
         raise BusyError(
             f"volume {volume.name} is attached on {attachment.head}",
-            hint="unmount it there and detach it, then attach it again after the rollback:"
+            hint=f"{how_to_detach(volume)}, then attach it again after the rollback:"
             f" `vastskyctl volume detach {volume.name}`",
         )
     if snapshot.device in pool.pending:

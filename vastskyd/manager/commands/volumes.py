@@ -27,6 +27,7 @@ from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.new_segments import new_segments, place_new
 from vastskyd.manager.state.pools import with_metadata
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
+from vastskyd.manager.state.services import how_to_detach
 from vastskyd.model.api.requests import (
     AttachVolume,
     CreateVolume,
@@ -134,7 +135,7 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
     if attachment is not None:
         raise BusyError(
             f"volume {volume.name} is attached on {attachment.head}",
-            hint=f"unmount it there and detach it first: `vastskyctl volume detach {volume.name}`",
+            hint=f"{how_to_detach(volume)} first: `vastskyctl volume detach {volume.name}`",
         )
     check_no_clones(context, volume)
     delete_detached(context, volume)
@@ -164,7 +165,7 @@ def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
                 f"volume {volume.name} is {current.state} on {current.head}",
                 hint="wait for it to finish: `vastskyctl job list --running` shows its job"
                 if current.state is AttachmentState.DETACHING
-                else f"unmount it there and detach it first: `vastskyctl volume detach"
+                else f"{how_to_detach(volume)} first: `vastskyctl volume detach"
                 f" {volume.name}`; or, to take it from the programs that use it: `vastskyctl volume"
                 f" failover {volume.name} {head.id}`",
             )

@@ -41,3 +41,9 @@ def mount_problem(context: PlanningContext, volume: Volume) -> str:
     if head.online and head.fresh and not head.knows_mounts and not volume.attachment.mending:
         return "an older vastskyd runs there"
     return (service_report(context, volume) or ServiceReport()).problem
+
+
+def how_to_detach(volume: Volume) -> str:
+    """Returns the beginning of a hint. A head unmounts a served volume itself."""
+    is_ours = volume.serving is not None and volume.serving.mount is not None
+    return "detach it" if is_ours else "unmount it there and detach it"

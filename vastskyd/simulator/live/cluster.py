@@ -31,7 +31,7 @@ THREE_HOSTS: Shape = {
 }
 DISK_BYTES = 128 * GIB
 POLICY = Policy(rebuild_delay_s=30.0)
-_TUNING = Tuning(leg_timeout_s=3.0, smart_interval_s=10.0)
+_TUNING = Tuning(leg_timeout_s=3.0, smart_interval_s=10.0, allowed_units=("my-db.service",))
 _START_TIMEOUT_S = 60.0
 _POLL_S = 0.02
 

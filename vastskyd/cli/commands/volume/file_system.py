@@ -20,8 +20,9 @@ def mounted_at(name: str) -> str:
     if found.returncode:
         raise ConflictError(
             f"volume {name} is not mounted on this host",
-            hint="run the command on the host that mounts it. With LVM or LUKS on the volume, omit"
-            " --fs, run `pvresize` or `cryptsetup resize`, then resize the file system",
+            hint="run the command on the host that mounts it, or omit --fs for a served mount or a"
+            " share. With LVM or LUKS on the volume, omit --fs, run `pvresize` or"
+            " `cryptsetup resize`, then resize the file system",
         )
     return str(json.loads(found.stdout)["filesystems"][0]["target"])
 

@@ -407,7 +407,8 @@ def scrub(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_jso
 def detach(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Detach volumes or snapshots.
 
-    A device that is mounted or otherwise in use is refused.
+    A device that is mounted or otherwise in use is refused. For a share, or a volume that is served
+    with --mount, the head first stops the services, even if they have clients.
 
     \b
     Examples:

@@ -18,6 +18,7 @@ from vastskyd.cli.options import (
 from vastskyd.cli.output.text import say
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.serving import mount_point
 
 
 def _size(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) -> tuple[bool, int]:
@@ -47,7 +48,8 @@ def grow(
 ) -> None:
     """Grow a volume online.
 
-    SIZE is the new size, or with + the amount to add. Volumes cannot shrink.
+    SIZE is the new size, or with + the amount to add. Volumes cannot shrink. The file system of a
+    share, or of a volume that is served with --mount, grows automatically.
 
     \b
     Examples:
@@ -73,6 +75,9 @@ def grow(
             request = options.apply(requests.GrowVolume(volume=name, size_bytes=total_bytes))
             start_job(client, request, as_json=as_json, no_wait=no_wait)
     if with_fs and not options.dry_run:
-        file_system.grow(mounted)
+        is_served = mounted == mount_point(name)  # two resizes at once would fail
+        if not is_served:
+            file_system.grow(mounted)
         if not as_json:
-            say(f"the file system on {mounted} has grown")
+            outcome = "grows automatically" if is_served else "has grown"
+            say(f"the file system on {mounted} {outcome}")

@@ -14,7 +14,7 @@ from vastskyd.cli.job_wait import check_request, run_quietly
 from vastskyd.cli.output.text import require_terminal, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.device_names import volume_device
-from vastskyd.model.errors import ConflictError, ExistsError, VastskyError
+from vastskyd.model.errors import BusyError, ConflictError, ExistsError, VastskyError
 from vastskyd.model.units import MIB
 from vastskyd.stream.device_writer import VolumeWriter, open_exclusive
 from vastskyd.stream.format import StreamReader, is_zeros
@@ -87,7 +87,12 @@ def _check_target(
     copy: views.VolumeCopy,
     snapshot: requests.CreateSnapshot | None,
 ) -> None:
-    """Raises an error if the volume is too small, or the final snapshot would be refused."""
+    """Raises an error if the volume is served or too small, or its snapshot would be refused."""
+    if view.service is not None and view.service.mount_point:
+        raise BusyError(
+            f"volume {view.name} is served at {view.service.mount_point}",
+            hint=f"import into another volume, or run `vastskyctl volume serve {view.name} --stop`",
+        )
     if view.size_bytes < copy.size_bytes:
         size = f"{-(-copy.size_bytes // MIB)}M"
         raise ConflictError(
