@@ -40,7 +40,9 @@ AREAS = {
         "kernel[transports] /test_transports_ /test_serve_ /test_fio_ /test_matrix_network_",
     ),
     "shares": Area(
-        "share served/ serving.py volume_serv vastsky-smb@ vastsky-tickle@", "/test_share"
+        "share served/ serving.py volume_serv vastsky-smb@ vastsky-tickle@ vastsky-nfs@"
+        " vastsky-mount@ vastsky-net@ vastsky-address@",
+        "/test_share /test_serve_",
     ),
     "disks": Area(
         "vastskyd/storage/ vastskyd/udev/ rules.d/ /disk",

@@ -15,6 +15,8 @@ BuildRequires:  systemd-rpm-macros
 Requires:       (dbus-broker or dbus-daemon)
 Requires:       device-mapper
 Requires:       device-mapper-persistent-data
+Requires:       e2fsprogs
+Requires:       iproute
 Requires:       kmod
 Requires:       mdadm
 Requires:       python3-systemd
