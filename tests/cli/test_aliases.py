@@ -9,13 +9,14 @@ from tests.cli.test_terminal import complete
 from vastskyd.cli import aliases
 from vastskyd.cli.main import main
 
+GROUPS = sorted({path[:at] for path in _commands(main) for at in range(len(path))})
+PATHS = {path[-1]: path for path in GROUPS if path}
 ALIASES = [
     (group, word, command)
     for group, words in aliases._BY_GROUP.items()
     for word, command in {**words, "ls": "list"}.items()
-    if command in _command((group,)).commands  # type: ignore[attr-defined]
+    if command in _command(PATHS[group]).commands  # type: ignore[attr-defined]
 ]
-GROUPS = sorted({path[:at] for path in _commands(main) for at in range(len(path))})
 
 
 def usage(*arguments: str, columns: int = 80) -> str:
@@ -24,9 +25,10 @@ def usage(*arguments: str, columns: int = 80) -> str:
 
 @pytest.mark.parametrize(("group", "word", "command"), ALIASES)
 def test_aliases_run_the_same_command(group: str, word: str, command: str) -> None:
-    assert usage(group, word) == usage(group, command)
-    assert f"\n  {word} " not in usage(group)
-    assert word not in complete(group, "")
+    path = PATHS[group]
+    assert usage(*path, word) == usage(*path, command)
+    assert f"\n  {word} " not in usage(*path)
+    assert word not in complete(*path, "")
 
 
 def test_aliases_name_existing_commands() -> None:

@@ -184,6 +184,10 @@ DRY_RUNS = [
     ["volume", "set", "data", "--transport", "iscsi"], ["volume", "set", "data", "--copies", "3"],
     ["volume", "set", "data", "--layout", "linear", "--copies", "1"],
     ["cluster", "set", "--transport", "nbd"],
+    ["share", "create", "data", "1G", "--address", "192.0.2.10/24", "--smb"],
+    ["share", "adopt", "data", "--address", "192.0.2.10/24", "--smb"],
+    ["share", "set", "data", "--smb"], ["share", "delete", "data"],
+    ["share", "user", "remove", "data", "alice"],
     ["job", "cancel", "j1"], ["cluster", "set", "--copies-apart", "host"], ["cluster", "renew-ca"],
 ]  # fmt: skip
 
@@ -233,7 +237,9 @@ def test_every_change_has_a_dry_run() -> None:
               ("volume", "take"), ("volume", "leave"), ("volume", "import")}  # fmt: skip
     reads = {"status", "top", "list", "show", "explain", "wait", "events", "changes", "export"}
     acts = {path for path in _commands(main) if path[-1] not in reads}
-    assert {tuple(each[:2]) for each in DRY_RUNS} == acts - others
+    without_key = {("share", "user", "add"), ("share", "user", "password")}  # test_share.py
+    covered = {path for path in acts for each in DRY_RUNS if tuple(each[: len(path)]) == path}
+    assert covered == acts - others - without_key
 
 
 @pytest.mark.parametrize(

@@ -19,13 +19,15 @@ _BY_GROUP = {
         **dict.fromkeys(("rm", "remove"), "delete"),
         **dict.fromkeys(("revert", "restore"), "rollback"),
     },
+    "share": {"add": "create", "new": "create", "rm": "delete", "remove": "delete"},
+    "user": {"create": "add", "rm": "remove", "delete": "remove", "passwd": "password"},
     "disk": {"enroll": "enrol", "add": "enrol", "rm": "retire", "remove": "retire"},
     "node": {"rm": "remove", "delete": "remove"},
     "job": {"stop": "cancel", "abort": "cancel"},
     "cluster": {"create": "init", "new": "init"},
 }
 # Top-level aliases of groups. Without a subcommand they mean `list`.
-_PLURALS = {f"{name}s": name for name in ("volume", "snapshot", "disk", "node", "job")}
+_PLURALS = {f"{name}s": name for name in ("volume", "snapshot", "share", "disk", "node", "job")}
 
 # Explanations for commands that do not exist.
 _ABSENT = {
@@ -41,6 +43,11 @@ _ABSENT = {
         "clone": "use `vastskyctl volume clone VOLUME@SNAPSHOT NEW`",
         "export": "use `vastskyctl volume export VOLUME@SNAPSHOT FILE`",
         "schedule": "use `vastskyctl volume set VOLUME --snapshot-every TIME`",
+    },
+    "share": {
+        **dict.fromkeys(("grow", "resize"), "use `vastskyctl volume grow NAME SIZE`"),
+        "failover": "use `vastskyctl volume failover NAME`",
+        "rename": "use `vastskyctl volume rename NAME NEW`",
     },
     "node": {
         "add": "create a token with `vastskyctl cluster token`, then run `vastskyctl join TOKEN`"

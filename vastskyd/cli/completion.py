@@ -78,6 +78,19 @@ def _snapshots() -> list[str]:
     return [name for volume in answer.volumes for name in _snapshots_of(volume)] if answer else []
 
 
+def _shares() -> list[str]:
+    answer = _ask(requests.ListShares(), views.ShareList)
+    return [share.name for share in answer.shares] if answer else []
+
+
+def share_user_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Offers the users of the share in the command's SHARE argument."""
+    share = ctx.params.get("share")
+    answer = _ask(requests.ListShares(share=share), views.ShareList) if share else None
+    users = answer.shares[0].users if answer else ()
+    return _matching((user.name for user in users), ctx, param, incomplete)
+
+
 def _nodes() -> list[str]:
     answer = _ask(requests.ListNodes(), views.NodeList)
     return [str(node.id) for node in answer.nodes] if answer else []
@@ -167,6 +180,7 @@ def disks_to_enrol(ctx: click.Context, param: click.Parameter, incomplete: str) 
 
 volume_names = _completer(_volumes)
 snapshot_names = _completer(_snapshots)
+share_names = _completer(_shares)
 node_names = _completer(_nodes)
 head_names = _completer(_heads)
 job_ids = _completer(lambda: _jobs(running=False))

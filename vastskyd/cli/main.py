@@ -23,6 +23,7 @@ _COMMANDS = LazyCommands(
         "disk": "disk:disk",
         "volume": "volume.group:volume",
         "snapshot": "snapshot:snapshot",
+        "share": "share.group:share",
         "job": "job:job",
         "events": "events:events",
         "config": "config:config",

@@ -68,7 +68,7 @@ def share_volume(context: PlanningContext, request: requests.ShareVolume) -> Job
     if not volume.epoch:
         raise ConflictError(
             f"volume {volume.name} has no file system: it has never been attached",
-            hint="`vastskyctl share create` creates a volume with a file system",
+            hint="`vastskyctl share create --help` shows how to create a share on a new volume",
         )
     volume = _record_share(context, volume, request, Mount())
     attach_volume(context, requests.AttachVolume(volume=volume.id, head=volume.standby[0]))
@@ -83,8 +83,7 @@ def _exists(volume: Volume) -> ExistsError:
         )
     return ExistsError(
         f"there is a volume {volume.name} already",
-        hint=f"choose another name, or share its file system: `vastskyctl share adopt {volume.name}"
-        " --address ADDRESS/BITS ...`",
+        hint="choose another name; `vastskyctl share adopt --help` shows how to share that volume",
     )
 
 
@@ -197,8 +196,8 @@ def _check(name: str, address: str, share: Share) -> None:
     if not share.protocols:
         raise InvalidError(
             "a share needs NFS, SMB or both",
-            hint="use --nfs NETWORK or --smb; `vastskyctl share delete --keep-volume` removes a"
-            " share",
+            hint="use --nfs NETWORK or --smb; to stop sharing, run"
+            f" `vastskyctl share delete {name} --keep-volume`",
         )
     version = ipaddress.ip_interface(address).version
     for each in share.nfs:

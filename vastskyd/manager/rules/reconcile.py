@@ -25,6 +25,7 @@ from vastskyd.manager.rules.pools import follow_pools
 from vastskyd.manager.rules.redundancy import follow_head, replace_lost_legs
 from vastskyd.manager.rules.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
 from vastskyd.manager.rules.services import record_file_systems
+from vastskyd.manager.rules.shares import attach_new_share, follow_shares
 from vastskyd.manager.rules.snapshot_schedule import make_due_snapshots
 from vastskyd.manager.rules.transport_changes import change_transports
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
@@ -119,6 +120,7 @@ def finish_creations(context: PlanningContext) -> None:
                 context.end_job(job, f"volume {volume.name} created")
             message = f"volume {volume.name} is created"
             context.event(Severity.INFO, "volume-created", volume.id, message)
+            attach_new_share(context, context.records.volumes[volume.id])
 
 
 _RULES_FOR_REPORTS: tuple[Callable[[PlanningContext], None], ...] = (
@@ -141,6 +143,7 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     follow_attachments,
     refuse_detaches,
     record_file_systems,
+    follow_shares,
     replace_lost_legs,
     migrate_legs,
     change_layouts,

@@ -76,11 +76,10 @@ def _follow_start(context: PlanningContext, job: Job, volume: Volume) -> None:
         )
     if on is None:
         return
-    head, report = context.node_status[on.head], service_report(context, volume)
-    state = service_state(context, volume)
+    state, report = service_state(context, volume), service_report(context, volume)
     if state is ServiceState.SERVING:
         context.end_job(job, f"share {volume.name} is served by {on.head}")
-    elif state is ServiceState.FAILED and report is not None and head.current:
+    elif state is ServiceState.FAILED and report is not None:
         raise DeviceError(
             f"{on.head} cannot serve it: {report.problem}",
             hint=f"the settings are stored, and {on.head} keeps trying. Remove the cause, or use"

@@ -1,0 +1,67 @@
+"""Defines the arguments and steps that the commands of `vastskyctl share` have in common."""
+
+from typing import TYPE_CHECKING
+
+import click
+
+from vastskyd.cli.completion import share_names
+from vastskyd.cli.job_wait import report_end, start_job, wait_visibly
+from vastskyd.cli.options import not_empty
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.ids import NodeId
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
+
+NETWORK = "NETWORK[,OPTION]..."
+_NFS_OPTIONS = (("rw", "ro"), ("root_squash", "no_root_squash"))
+
+share_argument = click.argument("name", callback=not_empty, shell_complete=share_names)
+
+
+def nfs_networks(
+    ctx: click.Context, param: click.Parameter, value: tuple[str, ...]
+) -> tuple[views.NfsAccess, ...]:
+    """Click callback that parses "192.0.2.0/24,ro". The manager validates the network."""
+    found = []
+    for text in value:
+        network, *options = (part.strip() for part in text.split(","))
+        for each in options:
+            if not any(each in pair for pair in _NFS_OPTIONS):
+                raise click.BadParameter(
+                    f"{each!r} is not an option: use ro, rw, root_squash or no_root_squash, and"
+                    f" repeat {param.opts[0]} for each network",
+                    ctx, param,
+                )  # fmt: skip
+        for pair in _NFS_OPTIONS:
+            if set(pair) <= set(options):
+                raise click.BadParameter(f"use either {' or '.join(pair)}", ctx, param)
+        read_only, root_squash = "ro" in options, "no_root_squash" not in options
+        found.append(views.NfsAccess(network=network, read_only=read_only, root_squash=root_squash))
+    return tuple(found)
+
+
+def standby_heads(standby: tuple[str, ...], no_standby: bool) -> tuple[NodeId, ...] | None:
+    """Returns the heads of --standby and --no-standby; None if neither was given."""
+    if standby and no_standby:
+        raise click.UsageError("use either --standby or --no-standby")
+    return tuple(map(NodeId, standby)) if standby or no_standby else None
+
+
+def ask_share(client: "Client", name: str) -> views.ShareView:
+    return client.ask(requests.ListShares(share=name), views.ShareList).shares[0]
+
+
+def change_share(
+    client: "Client", request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
+) -> views.ShareView | None:
+    """Runs the request's job, and returns the share without printing anything. After a dry run or
+    with `no_wait`, prints the answer instead and returns None."""
+    if request.dry_run or no_wait:
+        start_job(client, request, as_json=as_json, no_wait=no_wait)
+        return None
+    job: Job = wait_visibly(client, client.ask(request, requests.JobStarted).job, as_json=as_json)
+    if job.state is JobState.FAILED:
+        report_end(job, as_json=as_json)
+    return ask_share(client, job.subject)

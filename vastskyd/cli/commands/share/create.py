@@ -1,0 +1,150 @@
+"""Defines `vastskyctl share create` and `vastskyctl share adopt`."""
+
+from collections.abc import Callable
+from functools import wraps
+from typing import Any
+
+import click
+
+from vastskyd.cli.commands.share.common import NETWORK, change_share, nfs_networks, standby_heads
+from vastskyd.cli.commands.volume.arguments import name_argument
+from vastskyd.cli.commands.volume.group import (
+    WithSize,
+    copies_for,
+    copies_option,
+    layout_option,
+    size_argument,
+)
+from vastskyd.cli.completion import head_names
+from vastskyd.cli.connect import connect
+from vastskyd.cli.options import (
+    RequestOptions,
+    change_options,
+    choice,
+    json_option,
+    no_wait_option,
+    not_empty,
+    option,
+)
+from vastskyd.cli.output.share import show_started
+from vastskyd.cli.output.text import print_json
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.records import Layout, Transport
+
+
+def _share_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Adds the options for the members of NewShare, which the command receives as `settings`."""
+
+    @option("--address", field=requests.NewShare.address, required=True, metavar="ADDRESS/BITS")
+    @option("--nfs", multiple=True, metavar=NETWORK, callback=nfs_networks,
+            help="Allow NFS clients in this network. The options are `ro` (read-only) and"
+            " `no_root_squash` (do not map root to nobody).")  # fmt: skip
+    @option("--smb", field=requests.NewShare.smb, is_flag=True)
+    @option("--gateway", field=requests.NewShare.gateway, default="", metavar="ADDRESS")
+    @option("--head", field=requests.NewShare.head, metavar="HEAD", callback=not_empty,
+            shell_complete=head_names, default_text="chosen automatically")  # fmt: skip
+    @option("--standby", field=requests.NewShare.standby, multiple=True, metavar="HEAD",
+            shell_complete=head_names, default_text="up to two, chosen automatically")  # fmt: skip
+    @option("--no-standby", is_flag=True, help="Do not fail over.")
+    @wraps(command)
+    def with_settings(
+        address: str,
+        nfs: tuple[views.NfsAccess, ...],
+        smb: bool,
+        gateway: str,
+        head: str | None,
+        standby: tuple[str, ...],
+        no_standby: bool,
+        **others: object,
+    ) -> None:
+        if not (nfs or smb):
+            raise click.UsageError("use --nfs NETWORK, --smb or both")
+        settings = {"address": address, "nfs": nfs, "smb": smb, "gateway": gateway}
+        heads = {"head": head or "", "standby": standby_heads(standby, no_standby)}
+        command(settings=settings | heads, **others)
+
+    return with_settings
+
+
+@click.command(cls=WithSize)
+@click.argument("name")
+@size_argument
+@_share_options
+@copies_option
+@layout_option
+@option("--transport", field=requests.CreateVolume.transport, type=choice(Transport),
+        default_text="the cluster's")  # fmt: skip
+@option("--thin", field=requests.CreateShare.thin, is_flag=True)
+@change_options
+@no_wait_option
+@json_option
+def create(
+    name: str,
+    size: int,
+    settings: dict[str, Any],
+    copies: int | None,
+    layout: str,
+    transport: str | None,
+    thin: bool,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Create a share on a new volume.
+
+    The command creates the volume NAME with an ext4 file system, waits until it is served, and
+    prints the commands that mount it. If it is interrupted, the cluster completes the share.
+
+    \b
+    Examples:
+      vastskyctl share create docs 500G --address 192.0.2.10/24 --smb
+      vastskyctl share create iso 1T --address 192.0.2.11/24 --nfs 192.0.2.0/24
+
+    With --json: ShareView; Job with --no-wait.
+    \f
+    The automatic choice considers the heads that have the NFS and SMB servers. It prefers those
+    with a cluster address in the share's network, and then those with the fewest volumes.
+    """
+    request = requests.CreateShare(
+        name=name,
+        size_bytes=size,
+        copies=copies_for(copies, Layout(layout)),
+        layout=Layout(layout),
+        transport=Transport(transport) if transport else None,
+        thin=thin,
+        **settings,
+    )
+    _start(options.apply(request), as_json=as_json, no_wait=no_wait)
+
+
+@click.command()
+@name_argument
+@_share_options
+@change_options
+@no_wait_option
+@json_option
+def adopt(
+    name: str, settings: dict[str, Any], options: RequestOptions, no_wait: bool, as_json: bool
+) -> None:
+    """Share an existing volume, such as a clone of a share.
+
+    The volume needs a file system and must not be mounted. Clients see only its directory `files`,
+    which is created if necessary. An attached volume keeps its head.
+
+    \b
+    Example:
+      vastskyctl share adopt docs-copy --address 192.0.2.12/24 --nfs 192.0.2.0/24
+
+    With --json: ShareView; Job with --no-wait.
+    """
+    request = requests.ShareVolume(volume=name, **settings)
+    _start(options.apply(request), as_json=as_json, no_wait=no_wait)
+
+
+def _start(request: requests.NewShare, *, as_json: bool, no_wait: bool) -> None:
+    with connect() as client:
+        share = change_share(client, request, as_json=as_json, no_wait=no_wait)
+    if share is not None and as_json:
+        print_json(share)
+    elif share is not None:
+        show_started(share, adopted=isinstance(request, requests.ShareVolume))

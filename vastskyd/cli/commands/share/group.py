@@ -1,0 +1,203 @@
+"""Defines the commands of `vastskyctl share`."""
+
+from typing import TYPE_CHECKING
+
+import click
+
+from vastskyd.cli.aliases import group
+from vastskyd.cli.commands.share.common import (
+    NETWORK,
+    ask_share,
+    change_share,
+    nfs_networks,
+    share_argument,
+    standby_heads,
+)
+from vastskyd.cli.commands.volume.local_attach import ask_volume
+from vastskyd.cli.completion import head_names
+from vastskyd.cli.connect import connect
+from vastskyd.cli.job_wait import change_now, check_request, start_job
+from vastskyd.cli.lazy_commands import LazyCommands
+from vastskyd.cli.options import (
+    RequestOptions,
+    change_options,
+    json_option,
+    no_wait_option,
+    not_empty,
+    option,
+    yes_option,
+)
+from vastskyd.cli.output.share import show_share, show_shares
+from vastskyd.cli.output.text import print_json, require_terminal
+from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.model.api import requests, views
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
+
+
+@group
+def share() -> None:
+    """Create and manage NFS and SMB shares.
+
+    A share is a volume that its head mounts and serves at a floating address. Use the `volume` and
+    `snapshot` commands to grow it, fail it over or create snapshots.
+    """
+
+
+share.commands = LazyCommands(
+    {"create": "share.create:create", "adopt": "share.create:adopt", "user": "share.user:user"}
+)
+
+
+@share.command("list")
+@watch_option
+@json_option
+def list_(watch: bool, as_json: bool) -> None:
+    """List shares.
+
+    \b
+    Example:
+      vastskyctl share list
+
+    With --json: ShareList.
+    """
+    with connect() as client:
+        print_answer(
+            lambda: client.ask(requests.ListShares(), views.ShareList), show_shares,
+            as_json=as_json, watch=watch,
+        )  # fmt: skip
+
+
+@share.command()
+@share_argument
+@watch_option
+@json_option
+def show(name: str, watch: bool, as_json: bool) -> None:
+    """Show a share's settings, and the commands that mount it.
+
+    \b
+    Example:
+      vastskyctl share show docs
+
+    With --json: ShareView.
+    """
+    with connect() as client:
+        print_answer(lambda: ask_share(client, name), show_share, as_json=as_json, watch=watch)
+
+
+@share.command("set")
+@share_argument
+@option("--nfs", multiple=True, metavar=NETWORK, callback=nfs_networks,
+        help="Replace all NFS networks. The options are `ro` and `no_root_squash`.")  # fmt: skip
+@option("--add-nfs", field=requests.SetShare.add_nfs, multiple=True, metavar=NETWORK,
+        callback=nfs_networks)  # fmt: skip
+@option("--remove-nfs", field=requests.SetShare.remove_nfs, multiple=True, metavar="NETWORK")
+@option("--no-nfs", is_flag=True, help="Turn NFS off.")
+@option("--smb", is_flag=True, help="Turn SMB on.")
+@option("--no-smb", is_flag=True, help="Turn SMB off. The users are kept.")
+@option("--address", field=requests.SetShare.address, metavar="ADDRESS/BITS", callback=not_empty)
+@option("--gateway", field=requests.SetShare.gateway, metavar="ADDRESS")
+@option("--standby", field=requests.SetShare.standby, multiple=True, metavar="HEAD",
+        shell_complete=head_names)  # fmt: skip
+@option("--no-standby", is_flag=True, help="Do not fail over.")
+@change_options
+@no_wait_option
+@json_option
+def set_(
+    name: str,
+    nfs: tuple[views.NfsAccess, ...],
+    add_nfs: tuple[views.NfsAccess, ...],
+    remove_nfs: tuple[str, ...],
+    no_nfs: bool,
+    smb: bool,
+    no_smb: bool,
+    address: str | None,
+    gateway: str | None,
+    standby: tuple[str, ...],
+    no_standby: bool,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Change a share's networks, protocols, address or standby heads.
+
+    Settings that you omit stay unchanged. The command waits until the head has applied the change.
+
+    \b
+    Examples:
+      vastskyctl share set docs --add-nfs 198.51.100.0/24,ro
+      vastskyctl share set docs --remove-nfs 198.51.100.0/24 --no-smb
+      vastskyctl share set docs --gateway 192.0.2.1
+
+    With --json: ShareView; Job with --no-wait.
+    """
+    if no_nfs and (nfs or add_nfs or remove_nfs):
+        raise click.UsageError("--no-nfs cannot be combined with other NFS options")
+    if smb and no_smb:
+        raise click.UsageError("use either --smb or --no-smb")
+    request = requests.SetShare(
+        volume=name,
+        nfs=nfs if nfs or no_nfs else None,
+        add_nfs=add_nfs,
+        remove_nfs=remove_nfs,
+        smb=smb if smb or no_smb else None,
+        address=address or "",
+        gateway=gateway,
+        standby=standby_heads(standby, no_standby),
+    )
+    if request == requests.SetShare(volume=name):
+        raise click.UsageError("name a setting to change")
+    with connect() as client:
+        found = change_share(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+    if found is not None:
+        (print_json if as_json else show_share)(found)
+
+
+@share.command()
+@share_argument
+@option("--keep-volume", is_flag=True,
+        help="Remove only the share and its users. The volume stays, with its data.")  # fmt: skip
+@yes_option
+@change_options
+@no_wait_option
+@json_option
+def delete(
+    name: str, keep_volume: bool, yes: bool, options: RequestOptions, no_wait: bool, as_json: bool
+) -> None:
+    """Delete a share, including its volume, data and snapshots.
+
+    Clients are disconnected. Unmount the share on them first, because programs that use a `hard`
+    mount would block.
+
+    \b
+    Examples:
+      vastskyctl share delete docs
+      vastskyctl share delete docs --keep-volume --yes
+
+    With --json: Job; Done with --keep-volume.
+    """
+    kind = requests.UnshareVolume if keep_volume else requests.DeleteShare
+    confirmed = yes or options.dry_run
+    if not confirmed:
+        require_terminal()
+    with connect() as client:
+        if not confirmed:
+            found = ask_share(client, name)
+            check_request(client, kind(volume=found.id))
+            click.confirm(_question(client, found, keep_volume=keep_volume), abort=True)
+        request = options.apply(kind(volume=name))
+        if keep_volume:
+            change_now(client, request, f"removed share {name}; its volume stays", as_json=as_json)
+        else:
+            start_job(client, request, as_json=as_json, no_wait=no_wait)
+
+
+def _question(client: "Client", found: views.ShareView, *, keep_volume: bool) -> str:
+    count = found.clients
+    clients = f"{count} client{' is' if count == 1 else 's are'} connected. " if count else ""
+    if keep_volume:
+        return f"{clients}Remove share {found.name} and its users, and keep its volume?"
+    count = len(ask_volume(client, found.id).snapshots)
+    snapshots = f", including {count} snapshot{'s' * (count > 1)}" if count else ""
+    return f"{clients}Delete share {found.name} and all its data{snapshots}?"

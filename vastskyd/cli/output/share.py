@@ -1,0 +1,89 @@
+"""Prints shares."""
+
+import click
+
+from vastskyd.cli.output.table import Column, print_table
+from vastskyd.cli.output.text import cell, paint, print_properties, say
+from vastskyd.model.api import views
+from vastskyd.model.cluster.serving import mount_point
+from vastskyd.model.cluster.shares import nfs_text
+from vastskyd.model.units import format_size
+
+_COLUMNS = (
+    Column("SHARE"), Column("SIZE", spare=4), Column("ADDRESS"), Column("HEAD", spare=1),
+    Column("STANDBY", spare=3), Column("SERVES", spare=2), Column("CLIENTS", spare=5),
+    Column("STATE"), Column("MESSAGE", least=24),
+)  # fmt: skip
+
+
+def show_shares(found: views.ShareList) -> None:
+    print_table(_COLUMNS, [_row(share) for share in found.shares])
+
+
+def _row(share: views.ShareView) -> tuple[str, ...]:
+    protocols = (name for name, used in (("nfs", share.nfs), ("smb", share.smb)) if used)
+    return (
+        share.name, format_size(share.size_bytes), _ip(share), share.head, ", ".join(share.standby),
+        ", ".join(protocols), str(share.clients), paint(share.state), share.message,
+    )  # fmt: skip
+
+
+def show_share(share: views.ShareView) -> None:
+    networks = (nfs_text(each.network, each.read_only, each.root_squash) for each in share.nfs)
+    print_properties(
+        (
+            ("Share", share.name),
+            ("State", paint(share.state)),
+            ("Message", share.message),
+            ("Size", format_size(share.size_bytes)),
+            ("Health", paint(share.health)),
+            ("Address", share.address),
+            ("Gateway", share.gateway),
+            ("Head", share.head),
+            ("Standby", ", ".join(share.standby) or "none"),
+            ("Clients", str(share.clients)),
+            ("NFS", " ".join(networks) or "off"),
+            ("SMB", "on" if share.smb else "off"),
+            ("Users", ", ".join(user.name for user in share.users)),
+        )
+    )
+    _show_mounting(share)
+
+
+def show_users(found: views.ShareUserList) -> None:
+    rows = [(user.name, str(user.uid)) for user in found.users]
+    print_table((Column("USER"), Column("UID")), rows)
+
+
+def show_started(share: views.ShareView, *, adopted: bool) -> None:
+    standby = ", ".join(share.standby)
+    failover = f"fails over to {standby}" if standby else "has no standby head to fail over to"
+    say(f"share {share.name} is served by {share.head}, and {failover}")
+    if adopted:
+        say(f"clients see only the directory {mount_point(share.name)}/files on {share.head}")
+    _show_mounting(share)
+
+
+def _show_mounting(share: views.ShareView) -> None:
+    """Prints commands unwrapped, so that they can be copied."""
+    commands = []
+    if share.nfs:
+        commands.append(("NFS", f"mount -t nfs -o hard {share.nfs_source} /mnt"))
+    if share.smb:
+        commands.append(("SMB", f"mount -t cifs -o hard,username=USER {share.smb_source} /mnt"))
+        path = rf"\\{_unc_host(_ip(share))}\{share.name}"
+        commands.append(("Windows", f"net use Z: {path} /user:USER"))
+    say("\nTo mount it:")
+    for system, command in commands:
+        click.echo(cell(f"  {system:<7}  {command}"))
+    if share.smb and not share.users:
+        say(f"\nSMB needs a user: `vastskyctl share user add {share.name} USER`")
+
+
+def _ip(share: views.ShareView) -> str:
+    return share.address.partition("/")[0]
+
+
+def _unc_host(ip: str) -> str:
+    """UNC paths cannot contain colons, so Windows has a special name for each IPv6 address."""
+    return f"{ip.replace(':', '-')}.ipv6-literal.net" if ":" in ip else ip
