@@ -17,6 +17,7 @@ from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
 from vastskyd.model.cluster.network import ADDRESSES_MAX
 from vastskyd.model.cluster.pools import CLONES_MAX, SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, Layout, LegState
+from vastskyd.model.cluster.shares import NETWORKS_MAX, USERS_MAX
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, EXTENTS_MAX
 from vastskyd.model.protocol.certificates import DAY_S, NODE_LIFE_S
@@ -59,6 +60,8 @@ EXPECTED = {
     "snapshots per volume": str(SNAPSHOTS_MAX),
     "clones in progress per volume": str(CLONES_MAX),
     "data networks": str(ADDRESSES_MAX),
+    "SMB users per share": str(USERS_MAX),
+    "NFS networks per share": str(NETWORKS_MAX),
     "heads per volume": "1",
     "finished jobs retained": str(JOBS_MAX),
     "events retained": f"{EVENTS_MAX:,}",
@@ -89,7 +92,7 @@ def rows() -> dict[str, list[str]]:
 
 
 def test_limits_match_the_code() -> None:
-    names = {"volume", "snapshot", "node", "rack", "cluster"}
+    names = {"volume", "snapshot", "share", "SMB user", "node", "rack", "cluster"}
     assert set(rows()) == {*EXPECTED, *ABOUT, *names}
     assert {name: rows()[name][0] for name in EXPECTED} == EXPECTED
 

@@ -33,7 +33,9 @@ Recommends:     restic >= 0.18
 Recommends:     smartmontools
 Suggests:       etcd
 Suggests:       iscsi-initiator-utils
+Suggests:       nfs-utils
 Suggests:       openssh-clients
+Suggests:       samba
 Suggests:       vastskyd-doc
 %{?systemd_requires}
 

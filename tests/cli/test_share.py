@@ -117,6 +117,13 @@ def test_a_dry_run_with_a_password(run: Run, cluster: FakeCluster, command: str)
     assert not changes(cluster)
 
 
+def test_a_password_among_the_arguments_is_not_quoted(run: Run, cluster: FakeCluster) -> None:
+    for words in (["add", "data", "bob", "hunter2"], ["password", "data", "bob", "hunter2"]):
+        done = run("share", "user", *words, typed="other")
+        assert (done.exit_code, "hunter2" in done.stderr) == (2, False)
+    assert not cluster.wanted
+
+
 def test_a_password_is_not_read_for_a_request_that_would_be_refused(
     run: Run, cluster: FakeCluster
 ) -> None:

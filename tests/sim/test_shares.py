@@ -215,7 +215,9 @@ def test_a_clone_is_shared_beside_its_source() -> None:
         await cluster.until("it stops", 30, lambda: not served(cluster, "h2", "copy"))
         with pytest.raises(NotFoundError, match="not a share"):
             await cluster.ask(requests.DeleteShare(volume="copy"))
+        await cluster.ask(requests.SetStandby(volume="copy", heads=("h2",)))
         await cluster.do(adopt)
+        assert (await share_view(cluster, "copy")).standby == ("h1",)
         assert served(cluster, "h2", "copy")
         assert served(cluster, "h1")
 

@@ -1,5 +1,7 @@
 """Prints shares."""
 
+import shlex
+
 import click
 
 from vastskyd.cli.output.table import Column, print_table
@@ -68,7 +70,7 @@ def _show_mounting(share: views.ShareView) -> None:
     """Prints commands unwrapped, so that they can be copied."""
     commands = []
     if share.nfs:
-        commands.append(("NFS", f"mount -t nfs -o hard {share.nfs_source} /mnt"))
+        commands.append(("NFS", f"mount -t nfs -o hard {shlex.quote(share.nfs_source)} /mnt"))
     if share.smb:
         commands.append(("SMB", f"mount -t cifs -o hard,username=USER {share.smb_source} /mnt"))
         path = rf"\\{_unc_host(_ip(share))}\{share.name}"

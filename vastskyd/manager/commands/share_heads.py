@@ -33,7 +33,8 @@ def choose_heads(
             f"{head.id} is both the head and a standby head", hint="name another standby head"
         )
     if standby is None:
-        standby = volume.standby or _spare(context, volume, ranked, head)
+        others = tuple(each for each in volume.standby if each != head.id)
+        standby = others or _spare(context, volume, ranked, head)
     return _joined(context, head.id, standby)
 
 

@@ -29,6 +29,17 @@ _dry_run_option = option("--dry-run", field=requests.ChangeRequest.dry_run, is_f
 _PLACEHOLDER = "-"
 
 
+class _WithPassword(click.Command):
+    """Does not quote extra arguments in its error, because one may be the password."""
+
+    allow_extra_args = True
+
+    def invoke(self, ctx: click.Context) -> object:
+        if ctx.args:
+            ctx.fail("too many arguments; give the password at the prompt or with --password-file")
+        return super().invoke(ctx)
+
+
 @group
 def user() -> None:
     """Manage the SMB users of a share.
@@ -57,7 +68,7 @@ def list_(share: str, watch: bool, as_json: bool) -> None:
         )  # fmt: skip
 
 
-@user.command()
+@user.command(cls=_WithPassword)
 @_share_argument
 @click.argument("name", metavar="USER")
 @option("--uid", field=requests.AddShareUser.uid, type=click.IntRange(0, 2**32), metavar="N",
@@ -94,7 +105,7 @@ def add(
     )  # fmt: skip
 
 
-@user.command()
+@user.command(cls=_WithPassword)
 @_share_argument
 @_user_argument
 @password_file_option
