@@ -1,6 +1,6 @@
 """Drives the jobs that start, change and delete shares."""
 
-from vastskyd.manager.rules.attachment import attach_on, next_standby
+from vastskyd.manager.rules.attachment import attach_on
 from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report, service_state
@@ -34,10 +34,11 @@ def start_share_job(context: PlanningContext, volume: Volume, total_bytes: int =
 
 
 def attach_new_share(context: PlanningContext, volume: Volume) -> None:
-    """Attaches a volume that has just become available, if it is a share. If all of its heads have
-    failed meanwhile, it waits for them."""
-    if is_share(volume) and volume.standby:
-        attach_on(context, volume, next_standby(context, volume) or volume.standby[0])
+    """Attaches a volume that has just become available, if it is a share. Its head may seem offline
+    only because the manager has restarted, so the decision to move it is left to `fail_over`."""
+    heads = [head for head in volume.standby if head in context.records.nodes]
+    if is_share(volume) and heads:
+        attach_on(context, volume, heads[0])
 
 
 def follow_shares(context: PlanningContext) -> None:
