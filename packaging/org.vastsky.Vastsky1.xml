@@ -51,7 +51,7 @@
         <annotation name="org.gtk.GDBus.DocString" value="volume (s): Select the volume with this name or id.&#10;match (s): List only volumes whose name contains this text (case-insensitive).&#10;head (s): List only volumes attached to this node.&#10;unwell (b): List only volumes that are degraded or unavailable.&#10;attached (b): List only attached volumes.&#10;detached (b): List only detached volumes.&#10;unwell_first (b): List degraded and unavailable volumes first.&#10;brief (b): Omit segments and snapshots.&#10;sort (s): The sort key; health sorts the worst first. Excludes unwell_first.&#10;descending (b): Reverse the sort order.&#10;after (s): The page token from the previous answer.&#10;limit (x): The maximum number of records to return, 1 to 500.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="volumes" type="aa{sv}" direction="out">
-        <annotation name="org.gtk.GDBus.DocString" value="VolumeView: A volume of the cluster.&#10;id (s): The volume's id, 24 hexadecimal digits.&#10;name (s): The volume's name, as in /dev/vastsky/NAME.&#10;size_bytes (t): The volume's size, as requested.&#10;copies (x): The number of legs of each segment.&#10;layout (s, one of raid1, mirror, linear): How the data is distributed over the legs.&#10;state (s, one of creating, available): Whether the volume can be attached.&#10;health (s): redundant (also for a healthy volume with one copy), degraded, rebuilding, stalled (writes wait), unavailable, or unknown (its head has not reported; or its last head was fenced, or could not be fenced, and no other head has checked the legs since).&#10;head (s): The node that the volume is attached to; empty if it is detached.&#10;standby (as): The heads that take the volume over if its own fails, in order of preference.&#10;attachment (s, one of fencing, attaching, attached, detaching, unfenced): The progress of the attachment; none while the volume is detached. unfenced means that no head should have the volume, but its last head may still write to it.&#10;device (s): The volume's device on its head, such as /dev/vastsky/data; empty while detached.&#10;message (s): Why the volume is not redundant. For a detached volume also the head that repairs it.&#10;segments (aa{sv}, SegmentView): The volume's segments, in order.&#10;scrubbed (a{sv}, ScrubResult): The result of the last scrub; none before the first.&#10;sector_bytes (t): The size of the device's logical sectors, which never changes; 0 if unknown.&#10;created (t, microseconds since 1970): When the volume was created; 0 if unknown.&#10;transport (s, one of nbd, iscsi, nvme): How the volume's head reaches its legs on other hosts.&#10;initiators (as): The iSCSI initiators that may connect to the volume; empty without an iSCSI export.&#10;thin (b): Whether the volume is thinly provisioned.&#10;snapshots (aa{sv}, SnapshotView): The volume's snapshots, the oldest first.&#10;space_bytes (t): The data size of the volume's thin pool; 0 if the volume is neither thin nor has snapshots, and while it is detached.&#10;space_used_bytes (t): The used part of the thin pool, including deleted files that were not trimmed.&#10;snapshot_every_s (d): The interval between scheduled snapshots; 0 if there is no schedule.&#10;snapshot_keep (x): How many scheduled snapshots are kept.&#10;served_address (s): The volume's floating address, with its prefix length; empty if it has none.&#10;service (a{sv}, ServiceView): The volume's services; none if it is not served.&#10;&#10;SegmentView: A part of a volume with its own copies.&#10;index (x): The segment's number, from 0.&#10;length_bytes (t): The segment's length.&#10;legs (aa{sv}, LegView): The segment's copies. During a layout change, the new or the former legs follow.&#10;&#10;LegView: One copy of a segment.&#10;node (s): The node that has the leg's disk.&#10;disk_path (s): The persistent device name of the leg's disk.&#10;state (s, one of in-sync, behind, rebuilding, joining, failed): Whether the leg holds all acknowledged writes.&#10;condition (s): The leg's condition on the head: active, recovering, held (writes wait for it), out (not used) or absent (not connected); empty if the head has not reported it.&#10;reachable (b): Whether the leg's disk is in service and its node online.&#10;done_bytes (t): The resynced part of the leg while it is being rebuilt, else 0.&#10;total_bytes (t): The total to resync while the leg is being rebuilt, else 0.&#10;offset_bytes (t): Where the leg begins on its disk.&#10;&#10;ScrubResult: The result of a completed scrub.&#10;ended (t, microseconds since 1970): When the scrub ended.&#10;checked_bytes (t): How much was compared.&#10;repaired_bytes (t): How much differed and was repaired.&#10;undecided_bytes (t): How much differed without a majority of equal copies.&#10;skipped (ax): The numbers of the segments that were skipped.&#10;message (s): The result as a sentence.&#10;&#10;SnapshotView: A point-in-time copy of a volume.&#10;name (s): The snapshot's name, which follows the volume's and an @.&#10;size_bytes (t): The size of the volume at that time.&#10;made (t, microseconds since 1970): The time of its contents; while it is pending, the time of the request.&#10;automatic (b): Whether the volume's schedule created it, and will delete it.&#10;device (s): Its device on the volume's head, such as /dev/vastsky/data@monday; empty if it has none.&#10;number (x): Its number in the volume. No later snapshot of the volume gets the same.&#10;content (s): Identifies its contents: equal for a snapshot and its imported copies.&#10;pending (b): Whether it does not exist yet. It then includes writes until it is created.&#10;&#10;ServiceView: The services that follow a volume from head to head.&#10;kind (s, one of iscsi, mount, share): How the volume is served.&#10;state (s, one of stopped, starting, serving, stalled, failed, unknown): stopped while the volume is detached, stalled while its address is withdrawn because writes wait, and unknown while its head is unreachable.&#10;address (s): The floating address with its prefix length; empty if there is none.&#10;gateway (s): The services' default gateway; empty for the head's.&#10;mount_point (s): Where the head mounts the volume; empty for iSCSI.&#10;owner (s): The user who owns the mount point; empty if the head leaves it unchanged.&#10;units (as): The systemd services that run while the volume is mounted.&#10;clients (x): The number of iSCSI initiators, or of addresses with a TCP connection to the floating address.&#10;problem (s): Which step has failed, and why." />
+        <annotation name="org.gtk.GDBus.DocString" value="VolumeView: A volume of the cluster.&#10;id (s): The volume's id, 24 hexadecimal digits.&#10;name (s): The volume's name, as in /dev/vastsky/NAME.&#10;size_bytes (t): The volume's size, as requested.&#10;copies (x): The number of legs of each segment.&#10;layout (s, one of raid1, mirror, linear): How the data is distributed over the legs.&#10;state (s, one of creating, available): Whether the volume can be attached.&#10;health (s): redundant (also for a healthy volume with one copy), degraded, rebuilding, stalled (writes wait), unavailable, or unknown (its head has not reported; or its last head was fenced, or could not be fenced, and no other head has checked the legs since).&#10;head (s): The node that the volume is attached to; empty if it is detached.&#10;standby (as): The heads that take the volume over if its own fails, in order of preference.&#10;attachment (s, one of fencing, attaching, attached, detaching, unfenced): The progress of the attachment; none while the volume is detached. unfenced means that no head should have the volume, but its last head may still write to it.&#10;device (s): The volume's device on its head, such as /dev/vastsky/data; empty while detached.&#10;message (s): Why the volume is not redundant. For a detached volume also the head that repairs it.&#10;segments (aa{sv}, SegmentView): The volume's segments, in order.&#10;scrubbed (a{sv}, ScrubResult): The result of the last scrub; none before the first.&#10;sector_bytes (t): The size of the device's logical sectors, which never changes; 0 if unknown.&#10;created (t, microseconds since 1970): When the volume was created; 0 if unknown.&#10;transport (s, one of nbd, iscsi, nvme): How the volume's head reaches its legs on other hosts.&#10;initiators (as): The iSCSI initiators that may connect to the volume; empty without an iSCSI export.&#10;thin (b): Whether the volume is thinly provisioned.&#10;snapshots (aa{sv}, SnapshotView): The volume's snapshots, the oldest first.&#10;space_bytes (t): The data size of the volume's thin pool; 0 if the volume is neither thin nor has snapshots, and while it is detached.&#10;space_used_bytes (t): The used part of the thin pool, including deleted files that were not trimmed.&#10;snapshot_every_s (d): The interval between scheduled snapshots; 0 if there is no schedule.&#10;snapshot_keep (x): How many scheduled snapshots are kept.&#10;served_address (s): The volume's floating address, with its prefix length; empty if it has none.&#10;service (a{sv}, ServiceView): The volume's services; none if it is not served.&#10;backups (aa{sv}, BackupStatus): The volume's backup schedules and last results, for each target.&#10;&#10;SegmentView: A part of a volume with its own copies.&#10;index (x): The segment's number, from 0.&#10;length_bytes (t): The segment's length.&#10;legs (aa{sv}, LegView): The segment's copies. During a layout change, the new or the former legs follow.&#10;&#10;LegView: One copy of a segment.&#10;node (s): The node that has the leg's disk.&#10;disk_path (s): The persistent device name of the leg's disk.&#10;state (s, one of in-sync, behind, rebuilding, joining, failed): Whether the leg holds all acknowledged writes.&#10;condition (s): The leg's condition on the head: active, recovering, held (writes wait for it), out (not used) or absent (not connected); empty if the head has not reported it.&#10;reachable (b): Whether the leg's disk is in service and its node online.&#10;done_bytes (t): The resynced part of the leg while it is being rebuilt, else 0.&#10;total_bytes (t): The total to resync while the leg is being rebuilt, else 0.&#10;offset_bytes (t): Where the leg begins on its disk.&#10;&#10;ScrubResult: The result of a completed scrub.&#10;ended (t, microseconds since 1970): When the scrub ended.&#10;checked_bytes (t): How much was compared.&#10;repaired_bytes (t): How much differed and was repaired.&#10;undecided_bytes (t): How much differed without a majority of equal copies.&#10;skipped (ax): The numbers of the segments that were skipped.&#10;message (s): The result as a sentence.&#10;&#10;SnapshotView: A point-in-time copy of a volume.&#10;name (s): The snapshot's name, which follows the volume's and an @.&#10;size_bytes (t): The size of the volume at that time.&#10;made (t, microseconds since 1970): The time of its contents; while it is pending, the time of the request.&#10;automatic (b): Whether the volume's schedule created it, and will delete it.&#10;device (s): Its device on the volume's head, such as /dev/vastsky/data@monday; empty if it has none.&#10;number (x): Its number in the volume. No later snapshot of the volume gets the same.&#10;content (s): Identifies its contents: equal for a snapshot and its imported copies.&#10;pending (b): Whether it does not exist yet. It then includes writes until it is created.&#10;&#10;ServiceView: The services that follow a volume from head to head.&#10;kind (s, one of iscsi, mount, share): How the volume is served.&#10;state (s, one of stopped, starting, serving, stalled, failed, unknown): stopped while the volume is detached, stalled while its address is withdrawn because writes wait, and unknown while its head is unreachable.&#10;address (s): The floating address with its prefix length; empty if there is none.&#10;gateway (s): The services' default gateway; empty for the head's.&#10;mount_point (s): Where the head mounts the volume; empty for iSCSI.&#10;owner (s): The user who owns the mount point; empty if the head leaves it unchanged.&#10;units (as): The systemd services that run while the volume is mounted.&#10;clients (x): The number of iSCSI initiators, or of addresses with a TCP connection to the floating address.&#10;problem (s): Which step has failed, and why.&#10;&#10;BackupStatus: The schedule and the last results of a volume's backups to one target.&#10;target (s): The target's name.&#10;every_s (d): The interval between scheduled backups; 0 if there is no schedule.&#10;at (s): The schedule's time of day, as HH:MM; empty if it has none.&#10;time_zone (s): The time zone of at; empty for UTC.&#10;keep_last (x): How many of the latest scheduled backups are kept. If all keep members are 0, all are.&#10;keep_hourly (x): For how many hours the last backup is kept.&#10;keep_daily (x): For how many days the last backup is kept.&#10;keep_weekly (x): For how many weeks the last backup is kept.&#10;keep_monthly (x): For how many months the last backup is kept.&#10;keep_yearly (x): For how many years the last backup is kept.&#10;next (t, microseconds since 1970): When the next scheduled backup or retry is due; 0 if there is no schedule.&#10;late (b): Whether a scheduled backup is overdue by its interval, limited to between 1 and 12 hours.&#10;job (s): The id of the running backup job; empty if there is none.&#10;last_backup (s): The name of the last complete backup; empty if there is none.&#10;last_success (t, microseconds since 1970): The time of that backup's contents; 0 if there is none.&#10;added_bytes (t): How much that backup added to the target.&#10;incremental (b): Whether a base snapshot exists, so that the next backup reads only changed blocks.&#10;failures (x): How many backups have failed since the last complete one.&#10;failed (t, microseconds since 1970): When the last of them failed; 0 if failures is 0.&#10;error (s): Why it failed.&#10;verified (t, microseconds since 1970): When all backups were last verified in full; 0 if never.&#10;damage (s): The damage that a check has found; empty if there is none." />
       </arg>
       <arg name="next" type="s" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The token of the next page; empty after the last one." />
@@ -72,7 +72,7 @@
         <annotation name="org.gtk.GDBus.DocString" value="running (b): List only running jobs.&#10;after (s): The page token from the previous answer.&#10;limit (x): The maximum number of records to return, 1 to 500.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="jobs" type="aa{sv}" direction="out">
-        <annotation name="org.gtk.GDBus.DocString" value="Job: A long-running operation.&#10;id (s): The job's id, 16 hexadecimal digits.&#10;kind (s, one of enrol, retire, create, delete, attach, detach, rebuild, scrub, change, grow, snapshot, clone, maintain, share, manage): The operation; a failover is an attach.&#10;subject (s): The id of the volume, disk or node that the job works on.&#10;about (s): The name of the volume, snapshot, disk or node that the job works on.&#10;state (s, one of running, done, failed): Whether the job is running, has succeeded or has failed.&#10;started (t, microseconds since 1970): When the job started.&#10;ended (t, microseconds since 1970): When the job ended; 0 while it is running.&#10;done_bytes (t): How much of total_bytes is done.&#10;total_bytes (t): The size of the work; 0 if unknown.&#10;message (s): What a running job is doing or waiting for; the result or the error of an ended job.&#10;error_code (s): The name of the error with which the job failed, as in org.vastsky.Vastsky1(5), ERRORS; empty if it did not fail.&#10;hint (s): Advice on how to resolve the error; may be empty.&#10;segment (x): The number of the segment that a rebuild restores, else -1.&#10;extent (s): The id of the extent that a rebuild writes, else empty.&#10;started_by (s): The user who started the job, such as root on head1 or uid 1000 on head2; empty if the cluster started it.&#10;rate_bytes (t): The average number of bytes per second; 0 if unknown.&#10;expected_end (t, microseconds since 1970): When the job will end at the average rate; 0 if unknown." />
+        <annotation name="org.gtk.GDBus.DocString" value="Job: A long-running operation.&#10;id (s): The job's id, 16 hexadecimal digits.&#10;kind (s, one of enrol, retire, create, delete, attach, detach, rebuild, scrub, change, grow, snapshot, clone, maintain, share, manage, target, backup, restore, verify, prune): The operation; a failover is an attach.&#10;subject (s): The id of the volume, disk or node that the job works on.&#10;about (s): The name of the volume, snapshot, disk or node that the job works on.&#10;state (s, one of running, done, failed): Whether the job is running, has succeeded or has failed.&#10;started (t, microseconds since 1970): When the job started.&#10;ended (t, microseconds since 1970): When the job ended; 0 while it is running.&#10;done_bytes (t): How much of total_bytes is done.&#10;total_bytes (t): The size of the work; 0 if unknown.&#10;message (s): What a running job is doing or waiting for; the result or the error of an ended job.&#10;error_code (s): The name of the error with which the job failed, as in org.vastsky.Vastsky1(5), ERRORS; empty if it did not fail.&#10;hint (s): Advice on how to resolve the error; may be empty.&#10;segment (x): The number of the segment that a rebuild restores, else -1.&#10;extent (s): The id of the extent that a rebuild writes, else empty.&#10;started_by (s): The user who started the job, such as root on head1 or uid 1000 on head2; empty if the cluster started it.&#10;rate_bytes (t): The average number of bytes per second; 0 if unknown.&#10;expected_end (t, microseconds since 1970): When the job will end at the average rate; 0 if unknown." />
       </arg>
       <arg name="next" type="s" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The token of the next page; empty after the last one." />
@@ -208,6 +208,96 @@
       </arg>
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="copies (x): The number of copies (replicas), each on a different host or disk.&#10;layout (s): How the copies are mirrored, as for a volume.&#10;transport (s): The protocol that heads use to reach remote legs. Omit it for the cluster's default.&#10;thin (b): Use thin provisioning: allocate part of the size now, and more as data is written.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;nfs (aa{sv}): The networks that may mount the share over NFS. Each has network, and optionally read_only and root_squash.&#10;smb (b): Serve the share to its users over SMB.&#10;gateway (s): The router for clients in other networks, if it is not the head's gateway in that network.&#10;head (s): The node that serves the share. Empty for the volume's head, or else the suitable head with the fewest volumes.&#10;standby (as): Heads to fail over to, in order of preference. Omit it for the volume's standby heads, or else up to two suitable heads. An empty list disables failover.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="AddBackupTarget">
+      <annotation name="org.gtk.GDBus.DocString" value="Adds a backup target. The job creates its catalog, or opens the existing one. Errors: Busy, Conflict, Exists, NotFound, Unreachable. polkit: org.vastsky.vastsky1.manage-backup-targets." />
+      <arg name="name" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The target's name in this cluster." />
+      </arg>
+      <arg name="url" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="An existing folder, s3:https://HOST/BUCKET[/PATH], sftp:USER@HOST:/PATH or rest:https://HOST/PATH. A folder must be mounted at the same path on every head that runs a backup." />
+      </arg>
+      <arg name="password" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The password that encrypts the backups. No restore is possible without it." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="s3_access_key (s): The access key id for S3.&#10;s3_secret_key (s): The secret access key for S3.&#10;s3_region (s): The region of the S3 bucket.&#10;rest_user (s): The user name for a REST server.&#10;rest_password (s): The password for a REST server.&#10;ssh_key (s): The private key for SFTP. The contents of the key file.&#10;ssh_known_hosts (s): The SFTP server's public keys. The contents of a known_hosts file.&#10;ca_certificate (s): The certificate of the CA that signed the server's certificate. In PEM format.&#10;head (s): The head that opens the target. For a folder, it is also preferred for restores and detached volumes. Empty for the caller's host if it is a head, or else any head.&#10;replace (b): Replace the URL and credentials of an existing target, once the new ones work.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="RemoveBackupTarget">
+      <annotation name="org.gtk.GDBus.DocString" value="Removes a backup target from the cluster. The backups on it are not deleted. Errors: Busy, NotFound. polkit: org.vastsky.vastsky1.manage-backup-targets." />
+      <arg name="name" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The target's name." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="force (b): Also remove the schedules that use the target.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+    </method>
+    <method name="ListBackupTargets">
+      <annotation name="org.gtk.GDBus.DocString" value="Returns a page of the backup targets, without their credentials." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="after (s): The page token from the previous answer.&#10;limit (x): The maximum number of records to return, 1 to 500.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="targets" type="aa{sv}" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="BackupTargetView: A backup target, without its credentials.&#10;name (s): The target's name in this cluster.&#10;url (s): The target's folder or URL.&#10;head (s): The head that opened the target when it was added.&#10;created (t, microseconds since 1970): When the target was added.&#10;volume_count (x): The number of volumes that have a schedule or a backup result for this target.&#10;volumes (as): The names of the first 100 of these volumes." />
+      </arg>
+      <arg name="next" type="s" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The token of the next page; empty after the last one." />
+      </arg>
+    </method>
+    <method name="ListBackups">
+      <annotation name="org.gtk.GDBus.DocString" value="Returns a page of the complete backups, which a head reads from the target. While it is reading, pages are empty but have a next page. Errors: Busy, Conflict, Damaged, NotFound, Unreachable. polkit: org.vastsky.vastsky1.back-up." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="target (s): The target's name. Empty for the cluster's only target.&#10;volume (s): List only the backups of volumes with this name or id.&#10;after (s): The page token from the previous answer.&#10;limit (x): The maximum number of records to return, 1 to 500.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="backups" type="aa{sv}" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="VolumeBackup: A complete backup on a target.&#10;name (s): The backup's name, VOLUME@TIME.&#10;id (s): The id of its restic snapshot.&#10;target (s): The target's name.&#10;volume (s): The volume's name at the time of the backup.&#10;volume_id (s): The volume's id. VOLUME_ID@TIME names the backup even if volumes shared a name.&#10;size_bytes (t): The volume's size.&#10;added_bytes (t): How much the backup added to the target.&#10;made (t, microseconds since 1970): The time of its contents.&#10;scheduled (b): Whether a schedule created it, so that retention applies to it.&#10;verified (t, microseconds since 1970): When this cluster last verified all of its data; 0 if never." />
+      </arg>
+      <arg name="next" type="s" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The token of the next page; empty after the last one." />
+      </arg>
+    </method>
+    <method name="VerifyBackups">
+      <annotation name="org.gtk.GDBus.DocString" value="Reads all backups of a volume from a target, and checks them. Errors: Busy, NotFound. polkit: org.vastsky.vastsky1.back-up, with repair org.vastsky.vastsky1.destroy-data." />
+      <arg name="volume" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The volume's name or id. The volume need not exist any more." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="target (s): The target's name. Empty for the volume's or the cluster's only target.&#10;repair (b): Remove damaged data from the target, so that the next backup stores it again.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="RestoreBackup">
+      <annotation name="org.gtk.GDBus.DocString" value="Restores a backup to a new volume, which is deleted again if the job fails. Errors: Busy, Conflict, Exists, NotFound, Unreachable. polkit: org.vastsky.vastsky1.create-volume." />
+      <arg name="backup" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The backup, as VOLUME@TIME; VOLUME alone selects its latest backup." />
+      </arg>
+      <arg name="name" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The new volume's name." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="target (s): The target's name. Empty for the cluster's only target.&#10;copies (x): The new volume's number of copies (replicas). 0 for the same as the original.&#10;head (s): The head that writes the volume. Empty for any.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="DeleteBackup">
+      <annotation name="org.gtk.GDBus.DocString" value="Deletes one backup from a target. Errors: Busy, NotFound. polkit: org.vastsky.vastsky1.destroy-data." />
+      <arg name="backup" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The backup, as VOLUME@TIME." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="target (s): The target's name. Empty for the cluster's only target.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="job" type="o" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
@@ -527,7 +617,7 @@
       </arg>
     </method>
     <method name="Detach">
-      <annotation name="org.gtk.GDBus.DocString" value="Detaches the volume from its head, unless it is in use there. Errors: NotFound. polkit: org.vastsky.vastsky1.attach-volume." />
+      <annotation name="org.gtk.GDBus.DocString" value="Detaches the volume from its head, unless it is in use there. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.attach-volume." />
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
@@ -626,7 +716,7 @@
       </arg>
     </method>
     <method name="StopServing">
-      <annotation name="org.gtk.GDBus.DocString" value="Stops the iSCSI export, or the services and the mount, disconnecting any clients. Errors: NotFound. polkit: org.vastsky.vastsky1.change-volume." />
+      <annotation name="org.gtk.GDBus.DocString" value="Stops the iSCSI export, or the services and the mount, disconnecting any clients. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
@@ -653,13 +743,13 @@
       </arg>
     </method>
     <method name="Unshare">
-      <annotation name="org.gtk.GDBus.DocString" value="Removes the share and its users, disconnecting any clients. The volume stays. Errors: NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
+      <annotation name="org.gtk.GDBus.DocString" value="Removes the share and its users, disconnecting any clients. The volume stays. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
     </method>
     <method name="DeleteShare">
-      <annotation name="org.gtk.GDBus.DocString" value="Removes the share, disconnecting any clients, and deletes the volume with its data. Errors: Busy, NotFound, Unreachable. polkit: org.vastsky.vastsky1.destroy-data." />
+      <annotation name="org.gtk.GDBus.DocString" value="Removes the share, disconnecting any clients, and deletes the volume with its data. Errors: Busy, Conflict, NotFound, Unreachable. polkit: org.vastsky.vastsky1.destroy-data." />
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
@@ -683,7 +773,7 @@
       </arg>
     </method>
     <method name="SetSharePassword">
-      <annotation name="org.gtk.GDBus.DocString" value="Changes the password of an SMB user. Errors: NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
+      <annotation name="org.gtk.GDBus.DocString" value="Changes the password of an SMB user. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
       <arg name="user" type="s" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="The user's name, which is not case-sensitive." />
       </arg>
@@ -698,7 +788,7 @@
       </arg>
     </method>
     <method name="RemoveShareUser">
-      <annotation name="org.gtk.GDBus.DocString" value="Removes an SMB user from the share. The user's files stay. Errors: NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
+      <annotation name="org.gtk.GDBus.DocString" value="Removes an SMB user from the share. The user's files stay. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
       <arg name="user" type="s" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="The user's name, which is not case-sensitive." />
       </arg>
@@ -707,6 +797,24 @@
       </arg>
       <arg name="job" type="o" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="Backup">
+      <annotation name="org.gtk.GDBus.DocString" value="Backs up the volume, which may be in use or detached. Errors: Busy, Conflict, NoSpace, NotFound. polkit: org.vastsky.vastsky1.back-up." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="target (s): The target's name. Empty for the volume's or the cluster's only target.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="SetBackupSchedule">
+      <annotation name="org.gtk.GDBus.DocString" value="Sets the interval and retention of the volume's backups to one target. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.back-up." />
+      <arg name="every_s" type="d" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The interval between backups, from 5 minutes to a year; 0 turns the schedule off, clears the last result and frees the base snapshot. In seconds." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="target (s): The target's name. Empty for the volume's or the cluster's only target.&#10;at (s): The time of day of the first backup, as HH:MM. Without it, the first backup starts now.&#10;time_zone (s): The time zone of at, such as Europe/Berlin. Empty for UTC.&#10;keep_last (x): Keep this many of the latest backups.&#10;keep_hourly (x): Keep the last backup of this many hours.&#10;keep_daily (x): Keep the last backup of this many days.&#10;keep_weekly (x): Keep the last backup of this many weeks.&#10;keep_monthly (x): Keep the last backup of this many months.&#10;keep_yearly (x): Keep the last backup of this many years.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
     </method>
     <method name="Scrub">
@@ -743,7 +851,7 @@
       </arg>
     </method>
     <method name="SetSnapshotSchedule">
-      <annotation name="org.gtk.GDBus.DocString" value="Sets the interval and retention of scheduled snapshots. Errors: NotFound. polkit: org.vastsky.vastsky1.change-volume." />
+      <annotation name="org.gtk.GDBus.DocString" value="Sets the interval and retention of scheduled snapshots. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
       <arg name="every_s" type="d" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="Create a snapshot at this interval (at least a minute) while the volume is attached; 0 turns the schedule off. In seconds." />
       </arg>
@@ -767,7 +875,7 @@
       </arg>
     </method>
     <method name="DetachSnapshot">
-      <annotation name="org.gtk.GDBus.DocString" value="Detaches a snapshot, unless its device is in use. Errors: NotFound. polkit: org.vastsky.vastsky1.attach-volume." />
+      <annotation name="org.gtk.GDBus.DocString" value="Detaches a snapshot, unless its device is in use. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.attach-volume." />
       <arg name="snapshot" type="s" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="The snapshot's name, without the volume name." />
       </arg>
@@ -815,7 +923,7 @@
       </arg>
     </method>
     <method name="DeleteSnapshot">
-      <annotation name="org.gtk.GDBus.DocString" value="Deletes a snapshot, which must be detached. Errors: Busy, NotFound. polkit: org.vastsky.vastsky1.destroy-data." />
+      <annotation name="org.gtk.GDBus.DocString" value="Deletes a snapshot, which must be detached. Errors: Busy, Conflict, NotFound. polkit: org.vastsky.vastsky1.destroy-data." />
       <arg name="snapshot" type="s" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="The snapshot's name, without the volume name." />
       </arg>
@@ -824,7 +932,7 @@
       </arg>
     </method>
     <method name="Delete">
-      <annotation name="org.gtk.GDBus.DocString" value="Deletes the volume with its data and its snapshots. The volume must be detached. Errors: Busy, NotFound. polkit: org.vastsky.vastsky1.destroy-data." />
+      <annotation name="org.gtk.GDBus.DocString" value="Deletes the volume with its data and its snapshots. The volume must be detached. Errors: Busy, Conflict, NotFound. polkit: org.vastsky.vastsky1.destroy-data." />
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
@@ -932,11 +1040,15 @@
       <annotation name="org.gtk.GDBus.DocString" value="The volume's floating address, with its prefix length; empty if it has none." />
       <annotation name="org.freedesktop.DBus.Property.EmitsChangedSignal" value="false" />
     </property>
+    <property name="Backups" type="aa{sv}" access="read">
+      <annotation name="org.gtk.GDBus.DocString" value="The volume's backup schedules and last results, for each target.&#10;&#10;BackupStatus: The schedule and the last results of a volume's backups to one target.&#10;target (s): The target's name.&#10;every_s (d): The interval between scheduled backups; 0 if there is no schedule.&#10;at (s): The schedule's time of day, as HH:MM; empty if it has none.&#10;time_zone (s): The time zone of at; empty for UTC.&#10;keep_last (x): How many of the latest scheduled backups are kept. If all keep members are 0, all are.&#10;keep_hourly (x): For how many hours the last backup is kept.&#10;keep_daily (x): For how many days the last backup is kept.&#10;keep_weekly (x): For how many weeks the last backup is kept.&#10;keep_monthly (x): For how many months the last backup is kept.&#10;keep_yearly (x): For how many years the last backup is kept.&#10;next (t, microseconds since 1970): When the next scheduled backup or retry is due; 0 if there is no schedule.&#10;late (b): Whether a scheduled backup is overdue by its interval, limited to between 1 and 12 hours.&#10;job (s): The id of the running backup job; empty if there is none.&#10;last_backup (s): The name of the last complete backup; empty if there is none.&#10;last_success (t, microseconds since 1970): The time of that backup's contents; 0 if there is none.&#10;added_bytes (t): How much that backup added to the target.&#10;incremental (b): Whether a base snapshot exists, so that the next backup reads only changed blocks.&#10;failures (x): How many backups have failed since the last complete one.&#10;failed (t, microseconds since 1970): When the last of them failed; 0 if failures is 0.&#10;error (s): Why it failed.&#10;verified (t, microseconds since 1970): When all backups were last verified in full; 0 if never.&#10;damage (s): The damage that a check has found; empty if there is none." />
+      <annotation name="org.freedesktop.DBus.Property.EmitsChangedSignal" value="false" />
+    </property>
   </interface>
   <interface name="org.vastsky.Vastsky1.Attachment">
     <annotation name="org.gtk.GDBus.DocString" value="A volume that is attached to this host." />
     <method name="Detach">
-      <annotation name="org.gtk.GDBus.DocString" value="Detaches the volume from this host, unless it is in use. Errors: NotFound. polkit: org.vastsky.vastsky1.attach-volume." />
+      <annotation name="org.gtk.GDBus.DocString" value="Detaches the volume from this host, unless it is in use. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.attach-volume." />
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
@@ -984,7 +1096,7 @@
         <annotation name="org.gtk.GDBus.DocString" value="seen (a{sv}): The job record last seen by the caller. The call returns when the job differs from it.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="job" type="a{sv}" direction="out">
-        <annotation name="org.gtk.GDBus.DocString" value="Job: A long-running operation.&#10;id (s): The job's id, 16 hexadecimal digits.&#10;kind (s, one of enrol, retire, create, delete, attach, detach, rebuild, scrub, change, grow, snapshot, clone, maintain, share, manage): The operation; a failover is an attach.&#10;subject (s): The id of the volume, disk or node that the job works on.&#10;about (s): The name of the volume, snapshot, disk or node that the job works on.&#10;state (s, one of running, done, failed): Whether the job is running, has succeeded or has failed.&#10;started (t, microseconds since 1970): When the job started.&#10;ended (t, microseconds since 1970): When the job ended; 0 while it is running.&#10;done_bytes (t): How much of total_bytes is done.&#10;total_bytes (t): The size of the work; 0 if unknown.&#10;message (s): What a running job is doing or waiting for; the result or the error of an ended job.&#10;error_code (s): The name of the error with which the job failed, as in org.vastsky.Vastsky1(5), ERRORS; empty if it did not fail.&#10;hint (s): Advice on how to resolve the error; may be empty.&#10;segment (x): The number of the segment that a rebuild restores, else -1.&#10;extent (s): The id of the extent that a rebuild writes, else empty.&#10;started_by (s): The user who started the job, such as root on head1 or uid 1000 on head2; empty if the cluster started it.&#10;rate_bytes (t): The average number of bytes per second; 0 if unknown.&#10;expected_end (t, microseconds since 1970): When the job will end at the average rate; 0 if unknown." />
+        <annotation name="org.gtk.GDBus.DocString" value="Job: A long-running operation.&#10;id (s): The job's id, 16 hexadecimal digits.&#10;kind (s, one of enrol, retire, create, delete, attach, detach, rebuild, scrub, change, grow, snapshot, clone, maintain, share, manage, target, backup, restore, verify, prune): The operation; a failover is an attach.&#10;subject (s): The id of the volume, disk or node that the job works on.&#10;about (s): The name of the volume, snapshot, disk or node that the job works on.&#10;state (s, one of running, done, failed): Whether the job is running, has succeeded or has failed.&#10;started (t, microseconds since 1970): When the job started.&#10;ended (t, microseconds since 1970): When the job ended; 0 while it is running.&#10;done_bytes (t): How much of total_bytes is done.&#10;total_bytes (t): The size of the work; 0 if unknown.&#10;message (s): What a running job is doing or waiting for; the result or the error of an ended job.&#10;error_code (s): The name of the error with which the job failed, as in org.vastsky.Vastsky1(5), ERRORS; empty if it did not fail.&#10;hint (s): Advice on how to resolve the error; may be empty.&#10;segment (x): The number of the segment that a rebuild restores, else -1.&#10;extent (s): The id of the extent that a rebuild writes, else empty.&#10;started_by (s): The user who started the job, such as root on head1 or uid 1000 on head2; empty if the cluster started it.&#10;rate_bytes (t): The average number of bytes per second; 0 if unknown.&#10;expected_end (t, microseconds since 1970): When the job will end at the average rate; 0 if unknown." />
       </arg>
     </method>
     <method name="Cancel">

@@ -108,7 +108,8 @@ def test_the_managers_database(version: str, state: Path) -> None:
     raw = database(state / "manager.db")
     records = load(raw)
     tables = {name: getattr(records, name) for name in ClusterState.__dataclass_fields__}
-    later = {"authority"} if version == "0.2.0" else set()  # kinds that the release did not have
+    later = {"backup_targets", "backup_tasks"}  # kinds that the release did not have
+    later |= {"authority"} if version == "0.2.0" else set()
     assert set(raw) == set(tables) - later, "the sample has a record of every kind"
     for kind, entries in raw.items():
         by_key = {str(key): record for key, record in tables[kind].items()}

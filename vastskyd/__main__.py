@@ -36,6 +36,12 @@ def main() -> None:
         metavar="DIRECTORY",
         help="make a served volume's clients reconnect (run by vastsky-tickle@.service)",
     )
+    parser.add_argument(
+        "--backup-job",
+        type=Path,
+        metavar="DIRECTORY",
+        help="work on a backup target (run by vastsky-backup-job@.service)",
+    )
     _add_install_options(parser)
     parser.add_argument(
         "--simulate",
@@ -68,6 +74,10 @@ def main() -> None:
         from vastskyd.transports.served import tickle  # noqa: PLC0415 — see above
 
         tickle.run(arguments.tickle)
+    if arguments.backup_job is not None:
+        from vastskyd.backups import job  # noqa: PLC0415 — see above
+
+        sys.exit(job.main(arguments.backup_job))
     _run_daemon(arguments.config, check_only=arguments.check_config)
 
 

@@ -177,6 +177,11 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.FailoverVolume: JobKind.ATTACH,
     requests.CreateSnapshot: JobKind.SNAPSHOT,
     requests.CloneVolume: JobKind.CLONE,
+    requests.AddBackupTarget: JobKind.TARGET,
+    requests.CreateBackup: JobKind.BACKUP,
+    requests.VerifyBackups: JobKind.VERIFY,
+    requests.RestoreBackup: JobKind.RESTORE,
+    requests.DeleteBackup: JobKind.PRUNE,
     requests.CreateShare: JobKind.SHARE,
     requests.ShareVolume: JobKind.SHARE,
     requests.SetShare: JobKind.SHARE,
@@ -244,9 +249,13 @@ class FakeCluster:
         ]
 
     def changes(self) -> tuple[Record, ...]:
-        """Returns the received requests that change something."""
+        """Returns the received requests that change something, or that access a backup target."""
         looks = (requests.Paged, requests.ShowJob)
-        return tuple(each for each in self.asked if not isinstance(each, looks))
+        return tuple(
+            each
+            for each in self.asked
+            if isinstance(each, requests.ListBackups) or not isinstance(each, looks)
+        )
 
     def _answer(self, request: Record) -> Record:
         match request:
@@ -292,6 +301,10 @@ class FakeCluster:
             requests.StopServing: requests.Done,
             requests.ListShares: lambda: views.ShareList(shares=(self.share,)),
             requests.UnshareVolume: requests.Done,
+            requests.RemoveBackupTarget: requests.Done,
+            requests.SetBackupSchedule: requests.Done,
+            requests.ListBackupTargets: lambda: views.BackupTargetList(targets=()),
+            requests.ListBackups: lambda: views.VolumeBackupList(backups=()),
             requests.SetVolumeTransport: requests.Done,
             requests.DeleteSnapshot: requests.Done,
             requests.RollBackVolume: requests.Done,

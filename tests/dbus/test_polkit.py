@@ -73,6 +73,7 @@ async def ask(
 
 TRUE = Variant("b", True)
 DATA = {"object": "v1", "name": "data"}
+NAS = {"name": "nas"}
 JOB = {"object": "j1", "name": "data"}
 SDB = {"object": "m1:/dev/sdb", "name": "m1:/dev/sdb"}
 STORE = {"object": "store2", "name": "store2"}
@@ -91,6 +92,15 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "JoinCluster", "sa{sv}", ["vst1.secret", {}], "manage-cluster", {}),
     (ROOT, "BeginRecovery", "a{sv}", [{}], "manage-cluster", {}),
     (ROOT, "FinishRecovery", "a{sv}", [{}], "manage-cluster", {}),
+    (ROOT, "AddBackupTarget", "sssa{sv}", ["nas", "/b", "x", {}], "manage-backup-targets", NAS),
+    (ROOT, "RemoveBackupTarget", "sa{sv}", ["nas", {}], "manage-backup-targets", NAS),
+    (ROOT, "ListBackups", "a{sv}", [{}], "back-up", {}),
+    (ROOT, "VerifyBackups", "sa{sv}", ["data", {}], "back-up", {"name": "data"}),
+    (ROOT, "VerifyBackups", "sa{sv}", ["a", {"repair": TRUE}], "destroy-data", {"name": "a"}),
+    (ROOT, "RestoreBackup", "ssa{sv}", ["data", "new", {}], "create-volume", {"name": "new"}),
+    (ROOT, "DeleteBackup", "sa{sv}", ["data@a", {}], "destroy-data", {"name": "data@a"}),
+    (VOLUME, "Backup", "a{sv}", [{}], "back-up", DATA),
+    (VOLUME, "SetBackupSchedule", "da{sv}", [3600.0, {}], "back-up", DATA),
     (NODE, "Remove", "a{sv}", [{}], "manage-nodes", STORE),
     (NODE, "Fail", "a{sv}", [{}], "manage-nodes", STORE),
     (NODE, "Maintain", "a{sv}", [{}], "manage-nodes", STORE),

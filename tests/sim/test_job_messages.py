@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from tests.sim.backups import BACK_UP, PASSWORD, URL
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
 from tests.sim.test_cluster import simulate
 from tests.sim.test_maintenance import maintain
@@ -65,6 +66,17 @@ async def delete_share(cluster: SimCluster) -> tuple[Job, str]:
 
 
 SHARE = requests.ShareVolume(volume="v", address="192.0.2.10/24", smb=True, standby=())
+
+
+def on_target(request: Record) -> Start:
+    async def start(cluster: SimCluster) -> tuple[Job, str]:
+        await cluster.do(ADD_TARGET)
+        return await starting(request, "h2")(cluster)
+
+    return start
+
+
+ADD_TARGET = requests.AddBackupTarget(name="nas", url=URL, password=PASSWORD, head="h2")
 H2 = NodeId("h2")
 STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.ENROL, enrol),
@@ -82,6 +94,11 @@ STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.CLONE, starting(requests.CloneVolume(volume="v", name="w"), "h2")),
     (JobKind.SHARE, starting(SHARE, "h2")),
     (JobKind.DELETE, delete_share),
+    (JobKind.TARGET, starting(ADD_TARGET, "h2")),
+    (JobKind.BACKUP, on_target(BACK_UP)),
+    (JobKind.RESTORE, on_target(requests.RestoreBackup(backup="v", name="w", head="h2"))),
+    (JobKind.VERIFY, on_target(requests.VerifyBackups(volume="v"))),
+    (JobKind.PRUNE, on_target(requests.DeleteBackup(backup="v@a"))),
     (JobKind.MAINTAIN, starting(maintain("s1", empty=True), "s1")),
     (JobKind.MANAGE, starting(set_managers("h1", "h2", "s1"), "h2")),
 ]

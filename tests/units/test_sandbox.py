@@ -24,6 +24,7 @@ EXPOSURE_MOST = {
     "vastsky-let-go.service": 30,
     "vastsky-attach@.service": 10,
     "vastsky-backup@.service": 14,
+    "vastsky-backup-job@.service": 39,
     "vastsky-smb@.service": 29,
     "vastsky-tickle@.service": 21,
     "vastsky-mount@.service": 47,
@@ -134,6 +135,20 @@ OPEN = {
     # It writes where an administrator wants it.
     "vastsky-backup@.service": ANY_OPEN
     | {"CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER", "PrivateUsers", "ProtectHome"},
+    # It mounts with FUSE in its own namespace, and writes to any folder or server.
+    "vastsky-backup-job@.service": ANY_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",
+        "CapabilityBoundingSet_CAP_SYS_ADMIN",
+        "IPAddressDeny",
+        "PrivateUsers",
+        "ProtectHome",
+        "ProtectSystem",
+        "RestrictNamespaces_mnt",
+        "SystemCallFilter_mount",
+        "SystemCallFilter_privileged",
+        "SystemCallFilter_resources",
+    },
     # Without mounts of its own, as it says: losetup, for a moment.
     "vastsky-file@.service": ANY_OPEN
     | {

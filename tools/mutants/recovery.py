@@ -60,14 +60,14 @@ MUTANTS = (
         "recovery-trusts-a-rebooted-clone-source",
         "the head of a clone source restarts from its own leg alone",
         _DESIRED,
-        ("(not attachment.mending or has_clones(volume))", "not attachment.mending"),
+        ("(not attachment.mending or has_readers(volume))", "not attachment.mending"),
         f"{_CLONE}[same-head]",
     ),
     mutant(
         "recovery-trusts-a-fenced-clone-source",
         "another head starts a clone source from its last head's leg alone",
         _ATTACHMENT,
-        ("(on.mending and not has_clones(volume))", "on.mending"),
+        ("(on.mending and not has_readers(volume))", "on.mending"),
         f"{_CLONE}[other-head]",
     ),
     mutant(

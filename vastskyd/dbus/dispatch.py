@@ -165,7 +165,8 @@ class Service:
         A disk that is not enrolled has no id, and keeps its name.
         """
         if ref is None:
-            name = getattr(request, "name", None)
+            names = (getattr(request, each, None) for each in ("name", "backup", "volume"))
+            name = next(filter(None, names), getattr(request, "name", None))
             return "", {} if name is None else {"name": clean_detail(name)}
         if len(method.target) > 1:
             return ref.name, _details(ref.name, ref.name)

@@ -3,7 +3,7 @@
 The service, introspection, signals, vastskyctl and the manual page all use these definitions.
 """
 
-from vastskyd.dbus import share_methods
+from vastskyd.dbus import backup_methods, share_methods
 from vastskyd.dbus.interface_types import Interface, Method, Property, Signal
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef
 from vastskyd.dbus.polkit_actions import Action
@@ -23,6 +23,7 @@ from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
 
 _DISK_JOBS = (JobKind.ENROL, JobKind.RETIRE)
+_CLUSTER_JOBS = (JobKind.MANAGE, JobKind.TARGET, JobKind.VERIFY, JobKind.PRUNE)
 
 
 def _progress(job: Job) -> float:
@@ -32,7 +33,7 @@ def _progress(job: Job) -> float:
 
 
 def _object_paths(job: Job) -> list[str]:
-    if job.kind is JobKind.MANAGE:
+    if job.kind in _CLUSTER_JOBS:
         return [ROOT]
     kind = Kind.DISK if job.kind in _DISK_JOBS else Kind.VOLUME
     kind = Kind.NODE if job.kind is JobKind.MAINTAIN else kind
@@ -115,6 +116,7 @@ MANAGER = Interface(
             raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
         ),
         *share_methods.MANAGER_METHODS,
+        *backup_methods.MANAGER_METHODS,
         Method(
             "CreateToken", requests.CreateToken,
             "Creates a token with which hosts can join until it expires.",
@@ -300,7 +302,7 @@ VOLUME = Interface(
             "Detach", requests.DetachVolume,
             "Detaches the volume from its head, unless it is in use there.",
             Action.ATTACH_VOLUME, target=("volume",),
-            raises=(NotFoundError,),
+            raises=(ConflictError, NotFoundError),
         ),
         Method(
             "Failover", requests.FailoverVolume,
@@ -361,9 +363,10 @@ VOLUME = Interface(
             "StopServing", requests.StopServing,
             "Stops the iSCSI export, or the services and the mount, disconnecting any clients.",
             Action.CHANGE_VOLUME, target=("volume",),
-            raises=(NotFoundError,),
+            raises=(ConflictError, NotFoundError),
         ),
         *share_methods.VOLUME_METHODS,
+        *backup_methods.VOLUME_METHODS,
         Method(
             "Scrub", requests.ScrubVolume,
             "Compares the copies of the attached volume and repairs mismatches by majority.",
@@ -387,7 +390,7 @@ VOLUME = Interface(
             "SetSnapshotSchedule", requests.SetSnapshotSchedule,
             "Sets the interval and retention of scheduled snapshots.",
             Action.CHANGE_VOLUME, target=("volume",), arguments=("every_s", "keep"),
-            raises=(NotFoundError,),
+            raises=(ConflictError, NotFoundError),
         ),
         Method(
             "AttachSnapshot", requests.AttachSnapshot,
@@ -399,7 +402,7 @@ VOLUME = Interface(
             "DetachSnapshot", requests.DetachSnapshot,
             "Detaches a snapshot, unless its device is in use.",
             Action.ATTACH_VOLUME, target=("volume",),
-            raises=(NotFoundError,),
+            raises=(ConflictError, NotFoundError),
         ),
         Method(
             "ListChanges", requests.ListChanges,
@@ -426,13 +429,13 @@ VOLUME = Interface(
             "DeleteSnapshot", requests.DeleteSnapshot,
             "Deletes a snapshot, which must be detached.",
             Action.DESTROY_DATA, target=("volume",),
-            raises=(BusyError, NotFoundError),
+            raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "Delete", requests.DeleteVolume,
             "Deletes the volume with its data and its snapshots. The volume must be detached.",
             Action.DESTROY_DATA, target=("volume",),
-            raises=(BusyError, NotFoundError),
+            raises=(BusyError, ConflictError, NotFoundError),
         ),
     ),
     properties=(
@@ -461,6 +464,7 @@ VOLUME = Interface(
         Property("SnapshotEvery", "snapshot_every_s"),
         Property("SnapshotKeep", "snapshot_keep"),
         Property("ServedAddress", "served_address"),
+        Property("Backups", "backups"),
     ),
 )  # fmt: skip
 
@@ -471,7 +475,7 @@ ATTACHMENT = Interface(
             "Detach", requests.DetachVolume,
             "Detaches the volume from this host, unless it is in use.",
             Action.ATTACH_VOLUME, target=("volume",),
-            raises=(NotFoundError,),
+            raises=(ConflictError, NotFoundError),
         ),
     ),
     properties=(

@@ -17,6 +17,8 @@ class Action(StrEnum):
     MANAGE_CLUSTER = "manage-cluster"
     CHANGE_CLUSTER = "change-cluster"
     CANCEL_JOB = "cancel-job"
+    BACK_UP = "back-up"
+    MANAGE_BACKUP_TARGETS = "manage-backup-targets"
 
     @property
     def id(self) -> str:

@@ -44,13 +44,13 @@ VOLUME_METHODS = (
         "Unshare", requests.UnshareVolume,
         "Removes the share and its users, disconnecting any clients. The volume stays.",
         Action.MANAGE_SHARES, target=("volume",),
-        raises=(NotFoundError,),
+        raises=(ConflictError, NotFoundError),
     ),
     Method(
         "DeleteShare", requests.DeleteShare,
         "Removes the share, disconnecting any clients, and deletes the volume with its data.",
         Action.DESTROY_DATA, target=("volume",),
-        raises=(BusyError, NotFoundError, UnreachableError),
+        raises=(BusyError, ConflictError, NotFoundError, UnreachableError),
     ),
     Method(
         "AddShareUser", requests.AddShareUser,
@@ -62,12 +62,12 @@ VOLUME_METHODS = (
         "SetSharePassword", requests.SetSharePassword,
         "Changes the password of an SMB user.",
         Action.MANAGE_SHARES, target=("volume",),
-        raises=(NotFoundError,),
+        raises=(ConflictError, NotFoundError),
     ),
     Method(
         "RemoveShareUser", requests.RemoveShareUser,
         "Removes an SMB user from the share. The user's files stay.",
         Action.MANAGE_SHARES, target=("volume",),
-        raises=(NotFoundError,),
+        raises=(ConflictError, NotFoundError),
     ),
 )  # fmt: skip

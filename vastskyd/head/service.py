@@ -35,6 +35,7 @@ from vastskyd.head.scrubber import Scrubber
 from vastskyd.head.volume_server import VolumeServer
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
+from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
 from vastskyd.model.device_names import LegName, PoolName
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
@@ -446,6 +447,9 @@ class HeadRole:
     async def _unmap_volume(self, volume: VolumeId, action: UnmapVolume) -> bool:
         """Removes the volume's device, or a snapshot's, unless it is in use. Returns whether the
         device or its users have changed."""
+        is_backup = f"@{SNAPSHOT_PREFIX}" in action.dm_name and not action.force
+        if is_backup and await self._kernel.dm.holders(action.dm_name):
+            return False  # its job is being stopped, which is no reason to refuse a detach
         if isinstance(action, UnmapSnapshot):
             if self._server.releases_versions(volume):
                 return False

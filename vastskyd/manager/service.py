@@ -19,6 +19,7 @@ from vastskyd.manager.absence_events import (
     ReportedAbsences,
     report_absences,
 )
+from vastskyd.manager.backup_listing import list_backups
 from vastskyd.manager.change_queue import ChangeQueue, EndedError
 from vastskyd.manager.commands.dispatch import execute, without_effect
 from vastskyd.manager.commands.join import Issuer, join
@@ -275,7 +276,7 @@ class Manager:
 
     def _recheck(self) -> None:
         """Periodically queues the next batch of volumes, because a scrub may be due. Volumes with a
-        snapshot schedule are queued every time."""
+        schedule are queued every time."""
         now_s = self._clock.monotonic_s()
         if now_s < self._recheck_s:
             return
@@ -412,6 +413,7 @@ class Manager:
             revision=revision,
             storage=state.storage,
             head=state.head,
+            backups=state.backups,
             managers=manager_hosts(self._state),
         )
 
@@ -493,6 +495,8 @@ class Manager:
                 return await self._watch_job(request)
             case requests.ShowRevision():
                 return await self._watch_revision(request)
+            case requests.ListBackups():
+                return await list_backups(self._context, self._peers, request)
             case ShowStatistics():
                 return await show_statistics(self._state, self._peers, request)
         raise InvalidError(f"the manager does not handle {peer_requests.method_of(type(request))}")

@@ -270,6 +270,7 @@ class NodeAgent:
         parts["transports"] = self._kernel.initiator.transports()
         parts["targets"] = tuple(Transport)
         parts["layouts"] = tuple(Layout)
+        parts["knows_backups"] = True
         parts["pools"] = parts["thin_clones"] = parts["mounts"] = True
         parts["can_manage"] = self._can_manage()
         return self._revision_reported(), parts, self._watchdog.problems()

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from vastskyd.head.backup_runs import BackupRuns
 from vastskyd.head.service import DEAD_AFTER_S, HeadRole
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.context import Policy
@@ -21,6 +22,7 @@ from vastskyd.model.record import Record
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.manager_client import ManagerClient
 from vastskyd.node.managers import Managers, with_managers
+from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Clock, GenerationMemory, Kernel
 from vastskyd.ports.peers import Handler, Peers
@@ -47,6 +49,7 @@ class Ports(msgspec.Struct, frozen=True):
     exports: Target
     disks: Disks
     smart: Smart
+    backups: BackupRunner
     peers: Peers
     clock: Clock
     database: DatabaseFile | None = None
@@ -144,6 +147,9 @@ class ClusterNode:
         self._clock = ports.clock
         self._storage: StorageRole | None = None
         self._head: HeadRole | None = None
+        self._backups = BackupRuns(
+            ports.backups, ports.kernel.pools, ports.clock, partial(self._agent.wake, "backups")
+        )
         if Role.STORAGE in identity.roles or Role.HEAD in identity.roles:
             # A head exports the sources of clones, even if it has no cluster disks.
             has_disks = Role.STORAGE in identity.roles
@@ -174,6 +180,7 @@ class ClusterNode:
                 partial(self._agent.wake, "head"),
                 dead_after_s,
             )
+            self._agent.add_service("backups", self._backups)
             self._agent.add_service("head", self._head)
             self._head.set_allowed_units(tuning.allowed_units)
 
@@ -272,6 +279,10 @@ class ClusterNode:
             return await self._start_member(peer, request)
         if isinstance(request, peer_requests.EndPaths | peer_requests.DescribeDisk):
             return await self._route_to_storage(peer, request)
+        if isinstance(request, peer_requests.ReadBackups):
+            if peer not in self.managers.hosts or self._head is None:
+                raise DeniedError(f"{self.identity.node} does not read backups for {peer}")
+            return await self._backups.read_backups(request.work)
         if type(request) in peer_requests.NODE_REQUESTS:
             return await self._agent.route(peer, request)
         if self.manager is None:

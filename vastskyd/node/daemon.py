@@ -12,6 +12,7 @@ from vastskyd.config.settings import EFFECTS, Config, Effect
 from vastskyd.head.shutdown import HeadShutdown
 from vastskyd.kernel import subprocesses
 from vastskyd.kernel.addresses import HostAddresses
+from vastskyd.kernel.backup_units import BackupUnits
 from vastskyd.kernel.block_counters import LinuxBlockStatistics
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.clock import SystemClock
@@ -239,6 +240,7 @@ class Host:
             exports=make_target(self._calls, config.runtime_path, _CREDENTIALS, _run),
             disks=LinuxDisks(self._calls),
             smart=LinuxSmart(),
+            backups=BackupUnits(config.runtime_path, _run),
             peers=hub,
             clock=self._clock,
             database=storage.database,

@@ -4,6 +4,7 @@ import msgspec
 
 from vastskyd.model.api.disk_view import candidate_view, disk_message, smart_view
 from vastskyd.model.api.views import DiskView, LocalVolume
+from vastskyd.model.cluster.backups import RESTORE_PREFIX
 from vastskyd.model.cluster.records import DiskState, LegState
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.disk_selection import kernel_path
@@ -42,6 +43,7 @@ def local_volumes(
         _local(spec, statuses.get(spec.id), connected=connected)
         for spec in sorted(document.volumes, key=lambda spec: spec.name)
         if spec.exposed  # others are attached for a repair only
+        and not spec.name.startswith(RESTORE_PREFIX)
     )
 
 

@@ -141,6 +141,7 @@ class DaemonCluster:
             exports=ports.exports,
             disks=ports.disks,
             smart=ports.smart,
+            backups=ports.backups,
             peers=ports.peers,
             clock=ports.clock,
             database=ports.database if manages else None,

@@ -16,6 +16,7 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import DamagedError, DeviceError, NoSpaceError, NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.ports.store import DatabaseFile, Store
+from vastskyd.simulator.backup_targets import FakeBackupRunner, FakeTarget
 from vastskyd.simulator.faults import DaemonCrash, Door, FaultPlan, NoFaults
 from vastskyd.simulator.kernel.contents import Contents
 from vastskyd.simulator.kernel.disks import FAST_ZERO_BYTES_S, FakeDisks, FakeMedia
@@ -66,6 +67,7 @@ class DaemonPorts:
     exports: FakeExports
     disks: FakeDisks
     smart: FakeSmart
+    backups: FakeBackupRunner
     database: DatabaseFile
     shared: FakeSharedRecords
     members: FakeManagerMembers
@@ -222,6 +224,7 @@ class World:
         self.full_stores: dict[str, None] = {}
         self.shared = SharedMembers(self.network, self.spawn)
         self.generations: dict[str, int] = {}
+        self.backup_targets: dict[str, FakeTarget] = {}
         self.slow_commits = 0.01
         # When each host last lost its power, and when it last got it back.
         self.cut_s: dict[str, float] = {}
@@ -393,6 +396,7 @@ class World:
             exports=kernel.exports,
             disks=kernel.disks,
             smart=kernel.smart,
+            backups=FakeBackupRunner(host.backup_runs, host.kernel, self.backup_targets, door),
             database=FakeDatabaseFile(
                 self.stores[name],
                 door,

@@ -314,7 +314,8 @@ def _expose(draft: Draft, segments: list[ObservedSegment]) -> None:
         return
     table = pool_table(spec, tuple(devices))
     is_plain = spec.pool is None
-    if spec.pool is not None and (spec.exposed or spec.pool.clones):
+    is_used = spec.exposed or bool(draft.observed.snapshots.get(spec.id))
+    if spec.pool is not None and (is_used or spec.pool.clones or spec.pool.backup):
         is_plain = plan_pool(draft, spec.pool, table)
     if is_plain and spec.exposed:
         _map(draft, first_bytes(table.space, spec.size_bytes))

@@ -151,7 +151,7 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
 
 def _wanted_snapshots(draft: Draft, pool: PoolSpec) -> dict[int, SnapshotSpec]:
     wanted = (*pool.snapshots, *pool.versions) if draft.spec.exposed else ()
-    return {each.device: each for each in wanted}
+    return {each.device: each for each in (*wanted, pool.backup) if each is not None}
 
 
 def _deleted_versions(draft: Draft, pool: PoolSpec) -> set[int]:

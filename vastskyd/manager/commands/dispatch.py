@@ -4,10 +4,12 @@ import hashlib
 
 import msgspec
 
+from vastskyd.manager.commands.backup_guards import check_backups
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.commands.table import commands
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import (
+    AddBackupTarget,
     ChangeRequest,
     CreateToken,
     Done,
@@ -60,6 +62,7 @@ def _run(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Re
     command = commands(issuer).get(type(request))
     if command is None:
         raise InvalidError(f"the manager does not handle {method_of(type(request))}")
+    check_backups(context, request)
     result = command(context, request)
     return JobStarted(job=result) if isinstance(result, Job) else result or Done()
 
@@ -101,6 +104,9 @@ def _digest(request: ChangeRequest) -> str:
     """Returns a digest of the request, excluding its sender. Unused options of later releases do
     not change it, so a request can be retried after an upgrade."""
     bare = msgspec.structs.replace(request, dry_run=False, idempotency_key="", asked_by="")
+    if isinstance(bare, AddBackupTarget):  # the digest is stored, and would allow guessing them
+        secrets = ("password", "s3_secret_key", "rest_password", "ssh_key")
+        bare = msgspec.structs.replace(bare, **dict.fromkeys(secrets, ""))
     content = method_of(type(request)).encode() + b"\0" + msgspec.msgpack.encode(adapt(bare, None))
     return hashlib.sha256(content).hexdigest()
 

@@ -2,6 +2,7 @@
 
 from vastskyd.manager.commands.maintenance import resume_node
 from vastskyd.manager.rules.attachment import begin_detach
+from vastskyd.manager.rules.backup_results import fail_task
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.disk_retirement import cancel_retirement
 from vastskyd.manager.rules.growth import give_up_growth
@@ -43,6 +44,9 @@ def cancel_job(context: PlanningContext, request: CancelJob) -> None:
             f"job {job.id} has ended already: it is {job.state}",
             hint=f"`vastskyctl job show {job.id}` shows its result",
         )
+    if (task := context.records.backup_tasks.get(job.id)) is not None:
+        fail_task(context, task, CancelledError(_CANCELLED))
+        return
     if job.kind is JobKind.MAINTAIN:
         resume_node(context, ResumeNode(node=NodeId(job.subject)))
         return

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from vastskyd.manager.commands import (
+    backups,
     clones,
     copies,
     disks,
@@ -68,6 +69,14 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.RollBackVolume: snapshots.roll_back_volume,
         requests.SetSnapshotSchedule: snapshots.set_snapshot_schedule,
         requests.CloneVolume: clones.clone_volume,
+        # Backups
+        requests.AddBackupTarget: backups.add_target,
+        requests.RemoveBackupTarget: backups.remove_target,
+        requests.CreateBackup: backups.create_backup,
+        requests.SetBackupSchedule: backups.set_schedule,
+        requests.VerifyBackups: backups.verify_backups,
+        requests.RestoreBackup: backups.restore_backup,
+        requests.DeleteBackup: backups.delete_backup,
         # Disks and nodes
         requests.EnrolDisk: disks.enrol_disk,
         requests.RetireDisk: disks.retire_disk,

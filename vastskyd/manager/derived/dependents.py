@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState
 from vastskyd.model.clone_sources import source_volume
+from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.manager_records import Candidate, Retired
 from vastskyd.model.cluster.records import (
     AttachmentState,
@@ -58,6 +59,9 @@ class Dependents:
                     self.add_volumes([extent.volume, *([source] if source else [])])
             case Volume():
                 self._follow_volume(old, new)
+            case BackupTask():
+                if (before := _of_task(old)) != (after := _of_task(new)):
+                    self.nodes |= {each[0] for each in (before, after) if each is not None}
             case Candidate(node=node) | Retired(node=node):
                 self.parts[node] = None
 
@@ -148,6 +152,12 @@ def _of_disk(record: Record | None) -> object:
     if not isinstance(record, Disk):
         return None
     return record.node, record.state, record.drive, record.file
+
+
+def _of_task(record: Record | None) -> tuple[NodeId, str] | None:
+    if not isinstance(record, BackupTask) or record.head is None or record.run is None:
+        return None
+    return record.head, record.run.id
 
 
 def _of_extent(record: Record | None) -> object:

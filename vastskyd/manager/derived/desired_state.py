@@ -4,12 +4,13 @@ from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.rules.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.migration import leg_to_drop
 from vastskyd.manager.rules.redundancy import is_condemned
-from vastskyd.manager.state.clones import has_clones
+from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import has_rebooted
 from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, previous_versions
 from vastskyd.model.clone_sources import source_disk, source_volume
+from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.network import ISCSI_PORT, NVME_PORT
 from vastskyd.model.cluster.pools import CloneSource, Snapshot
@@ -229,7 +230,7 @@ def volume_spec(
     scrub = volume.scrub if volume.id in scrubs else None
     return VolumeSpec(
         id=volume.id,
-        name=volume.name,
+        name=RESTORE_PREFIX + volume.id if volume.restoring else volume.name,
         size_bytes=volume.size_bytes,
         copies=volume.copies,
         layout=volume.layout,
@@ -281,8 +282,17 @@ def _pool_spec(context: PlanningContext, volume: Volume) -> PoolSpec | None:
         steps=pool.steps,
         snapshots=tuple(map(_snapshot_spec, shown)),
         versions=tuple(map(_snapshot_spec, previous_versions(volume))),
+        backup=_backup_spec(volume),
         clones=tuple(_clone_source_spec(context, volume, each) for each in pool.clones),
     )
+
+
+def _backup_spec(volume: Volume) -> SnapshotSpec | None:
+    source, on = volume.backup_source, volume.attachment
+    if source is None or on is None or on.head != source.head:
+        return None
+    name = f"{SNAPSHOT_PREFIX}{source.device}"
+    return SnapshotSpec(device=source.device, name=name, size_bytes=source.size_bytes)
 
 
 def _clone_source_spec(
@@ -409,7 +419,7 @@ def _is_suspect(
     """Returns whether a head may have dropped a leg on this node unnoticed. A head that assembles
     a volume that is already attached has rebooted, so its own legs are suspect too."""
     was_unclean = node in volume.unclean_heads and not attachment.forced
-    if node == attachment.head and (not attachment.mending or has_clones(volume)):
+    if node == attachment.head and (not attachment.mending or has_readers(volume)):
         is_unknown = attachment.state is _ATTACHED or not context.node_status[node].fresh
         was_unclean |= is_unknown or has_rebooted(context, attachment)
     return was_unclean and LAYOUTS[volume.layout_of(segment)].drops_legs

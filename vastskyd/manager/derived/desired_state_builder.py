@@ -23,6 +23,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pending_volumes import Unsent
 from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, DiskState, Node
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.state.backup_state import BackupsDesiredState
 from vastskyd.model.state.desired_state import (
     HeadDesiredState,
     StorageDesiredState,
@@ -35,6 +36,7 @@ class DesiredStates(msgspec.Struct, frozen=True):
 
     storage: StorageDesiredState
     head: HeadDesiredState
+    backups: BackupsDesiredState = BackupsDesiredState()
 
 
 class _SentDigests(msgspec.Struct, frozen=True):
@@ -111,6 +113,7 @@ class DesiredStateBuilder:
         self._sent[node.id] = _SentDigests(
             _digest(storage), {each.id: _digest(each) for each in volumes}
         )
+        runs = [t.run for t in records.backup_tasks.values() if t.run and t.head == node.id]
         return DesiredStates(
             msgspec.structs.replace(
                 storage, extents=extents, servers=export_servers(context, heads)
@@ -120,6 +123,7 @@ class DesiredStateBuilder:
                 sync_rate_min_kib_s=context.policy.sync_rate_min_kib_s,
                 sync_rate_max_kib_s=context.policy.sync_rate_max_kib_s,
             ),
+            BackupsDesiredState(runs=tuple(sorted(runs, key=lambda run: run.id))),
         )
 
     def _storage_without_extents(self, context: PlanningContext, node: Node) -> StorageDesiredState:

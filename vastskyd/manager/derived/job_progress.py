@@ -8,13 +8,16 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.manager.derived.backup_progress import missing_head, queue_note, run_progress
 from vastskyd.manager.rules.attachment import is_interrupted
 from vastskyd.manager.rules.attachment_states import fenced_legs
+from vastskyd.manager.rules.backup_tasks import own_volume
 from vastskyd.manager.rules.copy_changes import missing_bytes, wait_for_space
 from vastskyd.manager.rules.disk_retirement import retirement_progress
 from vastskyd.manager.rules.maintenance import maintenance_progress
 from vastskyd.manager.rules.managers import change_progress
 from vastskyd.manager.rules.scrub import scrub_progress
+from vastskyd.manager.state.backups import JOB_KINDS
 from vastskyd.manager.state.clones import source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import leg_statuses, volume_status
@@ -237,6 +240,24 @@ def _maintain(context: PlanningContext, job: Job) -> Progress:
     return done_bytes, waiting_for_nodes(context, [NodeId(job.subject)]) or message
 
 
+def _backup(context: PlanningContext, job: Job) -> Progress:
+    task = context.records.backup_tasks[job.id]
+    volume = own_volume(context, task)
+    if task.head is None and not task.outcome and (queued := queue_note(context, task)):
+        return 0, queued
+    if volume is None or task.run is not None:
+        if task.head is None:
+            return 0, missing_head(context, task)
+        done_bytes, message = run_progress(context, task)
+        return done_bytes, (volume and _head_obstacle(context, volume)) or message
+    if task.outcome:
+        return job.total_bytes, _waiting_for_head(context, volume, "detach the volume")
+    if job.kind is JobKind.BACKUP:
+        return _snapshot(context, job, volume)
+    preparing = _preparation(context, _extents_of(volume.segments))[1]
+    return 0, preparing or _waiting_for_head(context, volume, "attach the volume")
+
+
 _Describe = Callable[[PlanningContext, Job], Progress]
 
 
@@ -262,6 +283,7 @@ _PROGRESS: Final[Mapping[JobKind, _Describe]] = {
     JobKind.SNAPSHOT: _of_volume(_snapshot),
     JobKind.CLONE: _of_volume(_change),
     JobKind.SHARE: _of_volume(_share),
+    **dict.fromkeys(JOB_KINDS.values(), _backup),
     JobKind.MAINTAIN: _maintain,
     JobKind.MANAGE: lambda context, job: (0, change_progress(context)),
 }

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import msgspec
 
+from vastskyd.manager.derived.backup_views import backup_problems
 from vastskyd.manager.derived.health import (
     CRITICAL,
     GOOD,
@@ -55,6 +56,7 @@ def find_problems(context: PlanningContext, healths: Healths) -> list[Problem]:
             found += _of_disk(context, disk)
     for volume_id, (health, why) in healths.items():
         found += _of_volume(context, context.records.volumes[volume_id], health, why)
+    found += backup_problems(context)
     if omitted_count := context.pending.omitted_count:
         message = f"{omitted_count} more volumes have not been checked yet"
         found.append(Problem(kind="volumes-pending", severity=Severity.INFO, message=message))

@@ -4,6 +4,7 @@ import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
+from vastskyd.manager.derived.backup_views import backup_statuses
 from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.rules.copy_changes import change_note
@@ -21,7 +22,7 @@ from vastskyd.model.api.views import (
     VolumeList,
     VolumeView,
 )
-from vastskyd.model.cluster.records import AttachmentState, Leg, Segment, Volume
+from vastskyd.model.cluster.records import AttachmentState, Leg, Segment, Volume, VolumeState
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
@@ -197,21 +198,22 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
     health, why = volume_health(context, volume)
     statuses = leg_statuses(context, volume)
     pool = pool_report(context, volume)
-    attachment = volume.user_attachment()
+    attachment = None if volume.restoring else volume.user_attachment()
     nowhere = attachment is None or attachment.state is AttachmentState.UNFENCED
+    restoring = "it is being restored from a backup" if volume.restoring else ""
     return VolumeView(
         id=volume.id,
         name=volume.name,
         size_bytes=volume.size_bytes,
         copies=volume.copies,
         layout=volume.layout,
-        state=volume.state,
+        state=VolumeState.CREATING if volume.restoring else volume.state,
         health=health.value,
         head="" if attachment is None else attachment.head,
         standby=volume.standby,
         attachment=None if attachment is None else attachment.state,
         device="" if nowhere else volume_device(volume.name),
-        message="; ".join(filter(None, (why, change_note(context, volume)))),
+        message="; ".join(filter(None, (why, change_note(context, volume), restoring))),
         segments=tuple(
             SegmentView(
                 index=segment.index,
@@ -233,6 +235,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         space_used_bytes=0 if pool is None else pool.used_bytes,
         snapshot_every_s=0.0 if volume.schedule is None else volume.schedule.every_s,
         snapshot_keep=0 if volume.schedule is None else volume.schedule.keep,
+        backups=backup_statuses(context, volume),
         served_address="" if volume.serving is None else volume.serving.address,
         service=service_view(context, volume),
     )

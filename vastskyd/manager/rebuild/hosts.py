@@ -71,6 +71,7 @@ class HostRecords:
             *source.before.events.values(),
             *source.before.secrets.values(),
             *source.before.retired.values(),
+            *source.before.backup_targets.values(),
         ):
             self._transaction.put(record)
         encryptions = [found.record.encryption for found in self._inventories.extents.values()]

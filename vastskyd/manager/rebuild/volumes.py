@@ -149,6 +149,7 @@ class _Rebuilding:
             created_s=self._source.now_s if before is None else before.created_s,
             transport=self._transport(volume) if before is None else before.transport,
             serving=None if before is None else before.serving,
+            backups=() if before is None else before.backups,
             pool=_pool(found, segments),
             sector_bytes=newest.sector_bytes,
             schedule=None if before is None else before.schedule,

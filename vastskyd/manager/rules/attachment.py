@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.state.clones import has_clones
+from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import has_rebooted, volume_status
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -93,7 +93,7 @@ def with_unclean_head(context: PlanningContext, volume: Volume) -> Volume:
     """Returns the volume whose attachment ends now, with its head in `unclean_heads` unless that
     has detached it or never acknowledged a write. Writes to a clone go to its source's pool."""
     on = volume.attachment
-    if on is None or on.state not in HEAD_HAS_VOLUME or (on.mending and not has_clones(volume)):
+    if on is None or on.state not in HEAD_HAS_VOLUME or (on.mending and not has_readers(volume)):
         return volume
     status = context.node_status[on.head]
     is_gone = on.state is AttachmentState.DETACHING and volume.id not in status.volumes

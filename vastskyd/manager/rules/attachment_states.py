@@ -15,7 +15,7 @@ from vastskyd.manager.rules.attachment import (
 from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.maintenance import keep_in_use
 from vastskyd.manager.state.absences import is_restarting
-from vastskyd.manager.state.clones import has_clones
+from vastskyd.manager.state.backups import has_readers, readers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import assembly_progress, suspect_legs, volume_status
 from vastskyd.manager.state.node_status import volume_error
@@ -257,8 +257,8 @@ def _announce(context: PlanningContext, volume: Volume, attachment: Attachment) 
     what, where = f"volume {volume.name} is", f"on {attachment.head}"
     if not attachment.mending:
         context.event(Severity.INFO, "volume-attached", volume.id, f"{what} attached {where}")
-    elif has_clones(volume):
-        message = f"{what} read by its clones {where}"
+    elif has_readers(volume):
+        message = f"{what} read by {readers_of(volume)} {where}"
         context.event(Severity.INFO, "volume-read", volume.id, message)
     else:
         context.event(Severity.INFO, "volume-mending", volume.id, f"{what} being repaired {where}")

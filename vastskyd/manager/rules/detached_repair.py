@@ -21,7 +21,7 @@ from vastskyd.manager.rules.attachment import (
 from vastskyd.manager.rules.layout_changes import is_copied
 from vastskyd.manager.rules.migration import needs_migration, place_elsewhere
 from vastskyd.manager.rules.redundancy import admitted_rebuilds, is_gone
-from vastskyd.manager.state.clones import has_clones
+from vastskyd.manager.state.backups import has_readers, readers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import (
     assembly_progress,
@@ -104,9 +104,11 @@ class RepairCheck:
         return self.context.free_spaces()
 
     def needs_repair(self, volume: Volume) -> bool:
-        """Returns whether a head could improve the volume's redundancy now, or is needed to copy
-        clones from it."""
-        if has_clones(volume):
+        """Returns whether a head could improve the volume's redundancy now, or is needed for its
+        clones or a backup. An incomplete restore is left to its own rule."""
+        if volume.restoring:
+            return False
+        if has_readers(volume):
             return True
         return volume.state is VolumeState.AVAILABLE and any(
             is_copied(segment)
@@ -191,7 +193,8 @@ def repair_note(context: PlanningContext, volume: Volume) -> str:
     """Describes the volume's repair, or returns an empty string."""
     on = volume.attachment
     if on is not None and on.mending and on.state is not AttachmentState.DETACHING:
-        return f"{'read by its clones' if has_clones(volume) else 'being repaired'} on {on.head}"
+        what = f"read by {readers_of(volume)}" if has_readers(volume) else "being repaired"
+        return f"{what} on {on.head}"
     if on is None and RepairCheck(context).needs_repair(volume) and not any(_heads(context)):
         return "it will be repaired once a head is online"
     return ""
@@ -234,7 +237,7 @@ def _start_if_needed(check: RepairCheck, volume: Volume) -> None:
 
 def _patience_s(context: PlanningContext, volume: Volume) -> float:
     asked_for = context.running_jobs(JobKind.CHANGE, JobKind.CLONE, subject=volume.id)
-    return CHANGE_START_DELAY_S if asked_for or has_clones(volume) else START_DELAY_S
+    return CHANGE_START_DELAY_S if asked_for or has_readers(volume) else START_DELAY_S
 
 
 def _is_paused(context: PlanningContext, volume: VolumeId) -> bool:
@@ -259,7 +262,9 @@ def _choose_head(
     context: PlanningContext, volume: Volume, excluded: NodeId | None = None
 ) -> NodeId | None:
     """Returns the online head with the fewest volumes. The head where the last repair failed is
-    chosen only if there is no other."""
+    chosen only if there is no other. A backup needs the head that is reserved for it."""
+    if (source := volume.backup_source) is not None and source.head != excluded:
+        return source.head if source.head in _heads(context) else None
     has = context.records.indexes.attached_on
     attachments = [volume.attachment for volume in context.volumes()]
     mends = Counter(on.head for on in attachments if on is not None and on.mending)
@@ -279,7 +284,7 @@ def _choose_head(
 
 def _follow_repair(check: RepairCheck, volume: Volume, attachment: Attachment) -> None:
     context = check.context
-    if has_clones(volume):
+    if has_readers(volume):
         context.condition_lasted_s(volume.id, _CLONED)
     away = _is_unreachable(context, attachment.head)
     if attachment.state is AttachmentState.DETACHING:

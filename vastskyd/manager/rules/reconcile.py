@@ -10,6 +10,9 @@ import msgspec
 
 from vastskyd.manager.rules.attachment import FIRST_CONTACT_S, fail_over
 from vastskyd.manager.rules.attachment_states import follow_attachments, refuse_detaches
+from vastskyd.manager.rules.backup_schedule import start_due_backups
+from vastskyd.manager.rules.backup_snapshots import delete_backup_snapshots
+from vastskyd.manager.rules.backup_tasks import follow_backup_tasks
 from vastskyd.manager.rules.clones import follow_clones
 from vastskyd.manager.rules.copy_changes import change_copies
 from vastskyd.manager.rules.detached_repair import repair_detached
@@ -23,6 +26,7 @@ from vastskyd.manager.rules.managers import finish_manager_changes
 from vastskyd.manager.rules.migration import migrate_legs
 from vastskyd.manager.rules.pools import follow_pools
 from vastskyd.manager.rules.redundancy import follow_head, replace_lost_legs
+from vastskyd.manager.rules.restores import finish_restores
 from vastskyd.manager.rules.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
 from vastskyd.manager.rules.services import record_file_systems
 from vastskyd.manager.rules.shares import attach_new_share, follow_shares
@@ -138,6 +142,10 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     follow_clones,
     follow_pools,
     make_due_snapshots,
+    start_due_backups,
+    follow_backup_tasks,
+    delete_backup_snapshots,
+    finish_restores,
     fail_over,
     follow_maintenance,
     follow_attachments,

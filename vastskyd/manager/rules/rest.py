@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from vastskyd.manager.rules.attachment import FIRST_CONTACT_S
+from vastskyd.manager.rules.backup_schedule import has_backup_work
 from vastskyd.manager.rules.scrub import is_scrub_due
 from vastskyd.manager.rules.snapshot_schedule import is_snapshot_due
 from vastskyd.manager.state.clones import has_clones
@@ -71,6 +72,7 @@ class RestJudge:
             or has_clones(volume)
             or is_scrub_due(self._context, volume)
             or is_snapshot_due(self._context, volume)
+            or has_backup_work(self._context, volume)
             or (volume.attachment is not None and not self._is_in_use(volume, volume.attachment))
         ):
             return None

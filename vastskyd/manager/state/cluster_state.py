@@ -14,6 +14,7 @@ from vastskyd.manager.state.decoding import SharedIds, decode
 from vastskyd.manager.state.indexes import Indexes
 from vastskyd.manager.state.layered_table import LayeredTable
 from vastskyd.model.clone_sources import source_disk, source_volume
+from vastskyd.model.cluster.backups import BackupTarget, BackupTask
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import (
@@ -69,6 +70,8 @@ class ClusterState:
     retired: dict[DiskId, Retired] = field(default_factory=dict)
     candidates: dict[str, Candidate] = field(default_factory=dict)
     authority: dict[str, KeptCa] = field(default_factory=dict)
+    backup_targets: dict[str, BackupTarget] = field(default_factory=dict)
+    backup_tasks: dict[JobId, BackupTask] = field(default_factory=dict)
 
     @cached_property
     def indexes(self) -> Indexes:
@@ -203,6 +206,8 @@ _KINDS: tuple[tuple[str, str, type[Record]], ...] = (
     ("retired", "retired", Retired),
     ("candidates", "candidates", Candidate),
     ("authority", "authority", KeptCa),
+    ("backup_targets", "backup_targets", BackupTarget),
+    ("backup_tasks", "backup_tasks", BackupTask),
 )
 _BY_KIND = {kind: (table, record_type) for kind, table, record_type in _KINDS}
 _BY_TYPE = {record_type: (kind, table) for kind, table, record_type in _KINDS}
@@ -223,6 +228,8 @@ _KEYS: dict[type[Record], Callable[[Any], str | int]] = {
     Retired: attrgetter("disk"),
     Candidate: attrgetter("key"),
     KeptCa: lambda _: "ca",
+    BackupTarget: attrgetter("name"),
+    BackupTask: _ID,
 }
 
 
@@ -230,7 +237,7 @@ Change = tuple[Record | None, Record | None]
 """A record before and after it was changed. One of them is None if it was added or deleted."""
 
 # The records on which the desired states of nodes depend.
-_TOUCHED = (Cluster, Node, Disk, Extent, Volume, Candidate, Retired)
+_TOUCHED = (Cluster, Node, Disk, Extent, Volume, Candidate, Retired, BackupTask)
 
 _TABLES_OF = attrgetter(*(table.name for table in fields(ClusterState)))
 _LARGE = frozenset({"extents", "volumes"})

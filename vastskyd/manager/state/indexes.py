@@ -22,7 +22,7 @@ class Indexes:
     `online` the disks in that state.
 
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
-    standby, `named` the volumes by name, and `scheduled` the volumes with a snapshot schedule.
+    standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
     `single` counts the volumes with one copy, and `deletions` the deleted extents.
     """
 
@@ -70,7 +70,7 @@ class Indexes:
                 made.single += 1
             for head in volume.standby:
                 standby_for[head].add(volume.id)
-            if volume.schedule is not None:
+            if volume.schedule is not None or volume.backups:
                 scheduled.add(volume.id)
             made.named[volume.name] = volume.id
             if volume.attachment is not None:
@@ -150,7 +150,7 @@ class Indexes:
     def _follow_schedule(self, old: Record | None, new: Record | None) -> None:
         for volume in (old, new):
             if isinstance(volume, Volume):
-                has_one = volume is new and volume.schedule is not None
+                has_one = volume is new and (volume.schedule is not None or bool(volume.backups))
                 if has_one != (volume.id in self.scheduled):
                     self.scheduled ^= {volume.id}
 

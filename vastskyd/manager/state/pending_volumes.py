@@ -14,6 +14,7 @@ from vastskyd.manager.state.node_status import (
     is_exported_as_assumed,
     is_in_full_use,
 )
+from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.records import Cluster, Disk, Extent, Node, Volume
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Record
@@ -252,6 +253,8 @@ class PendingVolumes:
         match changed:
             case Volume():
                 self.add([changed.id])
+            case BackupTask() if changed.volume:
+                self.add([changed.volume])
             case Extent():
                 self.add([changed.volume])
             case Disk():

@@ -21,7 +21,7 @@ R = TypeVar("R", bound=Record)
 
 def page(items: Iterable[T], key: Callable[[T], str], request: Paged) -> tuple[tuple[T, ...], str]:
     """Returns a page of items, sorted by their unique `key`, and the token of the next page."""
-    _check_limit(request)
+    check_limit(request)
     later = sorted((item for item in items if key(item) > request.after), key=key)
     shown = later[: request.limit]
     return tuple(shown), key(shown[-1]) if len(later) > len(shown) else ""
@@ -31,7 +31,7 @@ def page_in_order(items: Iterable[tuple[str, T]], request: Paged) -> tuple[list[
     """Like `page`, for (token, item) pairs that are already sorted and start after the request's
     token. Consumes only as many as the page needs.
     """
-    _check_limit(request)
+    check_limit(request)
     found = list(islice(items, request.limit + 1))
     shown = found[: request.limit]
     return [item for _, item in shown], shown[-1][0] if len(found) > len(shown) else ""
@@ -42,7 +42,7 @@ def later_keys(keys: Sequence[str], after: str) -> Iterator[str]:
     return islice(keys, bisect_right(keys, after), None)
 
 
-def _check_limit(request: Paged) -> None:
+def check_limit(request: Paged) -> None:
     if not 1 <= request.limit <= PAGE_MAX:
         raise InvalidError(
             f"a page cannot have {request.limit} items", hint=f"ask for 1 to {PAGE_MAX}"

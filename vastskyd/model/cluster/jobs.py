@@ -24,6 +24,11 @@ class JobKind(StrEnum):
     MAINTAIN = "maintain"  # a host is prepared for maintenance
     SHARE = "share"  # a share is started or changed
     MANAGE = "manage"  # the set of managers changes
+    TARGET = "target"  # a backup target is added
+    BACKUP = "backup"
+    RESTORE = "restore"
+    VERIFY = "verify"  # of a volume's backups
+    PRUNE = "prune"  # a backup is deleted, or the weekly prune and partial check run
 
 
 class JobState(StrEnum):
@@ -74,11 +79,13 @@ class Job(Record):
 
     def goes_on_as(self, seen: "Job | None") -> bool:
         """Returns whether the job still runs and has not changed since it was `seen`. Ignores its
-        rate, which changes all the time, and its start, which D-Bus rounds."""
+        rate, which changes all the time, its start, which D-Bus rounds, and its kind, which is
+        replaced for older releases."""
         if self.state is not JobState.RUNNING:
             return False
         return seen is None or seen == msgspec.structs.replace(
             self,
+            kind=seen.kind,
             started_s=seen.started_s,
             rate_bytes=seen.rate_bytes,
             expected_end_s=seen.expected_end_s,

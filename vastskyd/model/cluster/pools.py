@@ -128,7 +128,7 @@ class PoolCondition(StrEnum):
 class Pool(SparseRecord):
     """A volume's pool, as the manager records it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"pending": 2, "thin_clones": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"pending": 2, "thin_clones": 2, "backups": 2}
 
     device: int
     """The thin device that is the volume."""
@@ -146,6 +146,8 @@ class Pool(SparseRecord):
     """The snapshots that do not exist yet, and may still include later writes."""
     thin_clones: tuple[ThinClone, ...] = ()
     """Additional data for the thin ones among `clones`."""
+    backups: tuple[int, ...] = ()
+    """The thin devices that backups read or compare with. They are not among `snapshots`."""
 
 
 class PoolFill(Protocol):

@@ -10,6 +10,7 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from vastskyd.model.cluster.backups import BackupPlan, BackupSource
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
 from vastskyd.model.cluster.serving import Serving
@@ -459,6 +460,9 @@ class Volume(SparseRecord):
         "pool": 1,
         "schedule": 1,
         "unclean_heads": 2,
+        "backups": 2,
+        "backup_source": 2,
+        "restoring": 2,
     }
 
     id: VolumeId
@@ -497,6 +501,10 @@ class Volume(SparseRecord):
     schedule: SnapshotSchedule | None = None
     unclean_heads: tuple[NodeId, ...] = ()
     """The heads that lost the volume without detaching it, since it was last attached."""
+    backups: tuple[BackupPlan, ...] = ()
+    backup_source: BackupSource | None = None
+    restoring: bool = False
+    """A restore has created the volume and has not completed."""
 
     def all_segments(self) -> tuple[Segment, ...]:
         return (*self.segments, *self.growing)

@@ -37,6 +37,11 @@ ADDED_JOB_KINDS: Final = {
     JobKind.MAINTAIN: (1, JobKind.RETIRE),
     JobKind.MANAGE: (1, JobKind.RETIRE),
     JobKind.SHARE: (2, JobKind.CREATE),
+    JobKind.TARGET: (2, JobKind.CREATE),
+    JobKind.BACKUP: (2, JobKind.CREATE),
+    JobKind.RESTORE: (2, JobKind.CREATE),
+    JobKind.VERIFY: (2, JobKind.SCRUB),
+    JobKind.PRUNE: (2, JobKind.SCRUB),
 }
 """The job kinds that older releases do not support, each with the level that introduced it and the
 kind that older releases receive instead.

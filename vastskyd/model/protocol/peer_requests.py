@@ -8,11 +8,13 @@ import msgspec
 from vastskyd.model.api.methods import ADMIN_METHODS, ADMIN_REQUESTS, Methods
 from vastskyd.model.api.requests import Done, UserRequest
 from vastskyd.model.api.statistics import VolumeStatistics
+from vastskyd.model.cluster.backups import Work
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import PointInTime, Record
+from vastskyd.model.state.backup_state import RunStatus
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.model.state.reported_state import NodeReportedState
 
@@ -72,6 +74,13 @@ class ReadStatistics(Record):
     """Manager to head. Answer: VolumeStatistics. ConflictError: the volume has no device there."""
 
     volume: VolumeId
+
+
+class ReadBackups(Record):
+    """Manager to head: read a page of the backups on a target. Answer: RunStatus, which has not
+    ended if the request must be repeated."""
+
+    work: Work
 
 
 class StartMember(Record):
@@ -178,6 +187,7 @@ _NODE_METHODS: Methods = {
     "introduce": (Introduce, HostInventory),
     "describe_disk": (DescribeDisk, DiskDescribed),
     "read_statistics": (ReadStatistics, VolumeStatistics),
+    "read_backups": (ReadBackups, RunStatus),
     "tell_trust": (TellTrust, Trusting),
     "start_member": (StartMember, Done),
 }

@@ -22,6 +22,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
+from vastskyd.model.state.backup_state import BackupsDesiredState
 
 
 class ExtentPresence(StrEnum):
@@ -296,7 +297,7 @@ class CloneSourceSpec(SparseRecord):
 class PoolSpec(SparseRecord):
     """The desired state of a volume's thin pool on the head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"versions": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"versions": 2, "backup": 2}
 
     device: int
     """The id of the thin device that holds the volume."""
@@ -308,6 +309,8 @@ class PoolSpec(SparseRecord):
     clones: tuple[CloneSourceSpec, ...] = ()
     versions: tuple[SnapshotSpec, ...] = ()
     """The snapshots that SMB clients see as previous versions. They also need devices."""
+    backup: SnapshotSpec | None = None
+    """The snapshot that a backup reads. It gets a device even if the volume has none."""
 
 
 class VolumeSpec(SparseRecord):
@@ -345,7 +348,7 @@ class HeadDesiredState(SparseRecord):
 class NodeDesiredState(SparseRecord):
     """The complete desired state of a node."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"managers": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"managers": 1, "backups": 2}
 
     revision: int
     """Increases with each desired state that the manager produces."""
@@ -353,3 +356,4 @@ class NodeDesiredState(SparseRecord):
     head: HeadDesiredState = HeadDesiredState()
     managers: tuple[ManagerHost, ...] = ()
     """All managers, if there are several."""
+    backups: BackupsDesiredState = BackupsDesiredState()

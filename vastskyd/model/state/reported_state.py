@@ -12,6 +12,7 @@ from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.cluster.records import SmartReading, Transport
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
+from vastskyd.model.state.backup_state import BackupsReportedState
 
 
 class DiskCondition(StrEnum):
@@ -277,6 +278,8 @@ class NodeReportedState(SparseRecord):
         "can_manage": 1,
         "thin_clones": 2,
         "mounts": 2,
+        "backups": 2,
+        "knows_backups": 2,
     }
 
     boot_id: str
@@ -309,3 +312,6 @@ class NodeReportedState(SparseRecord):
     can_manage: bool | None = None
     """Whether the node can become one of several managers; None if its release supports only one.
     """
+    backups: BackupsReportedState = BackupsReportedState()
+    knows_backups: bool = False
+    """Whether the node's release supports backups, as a head and as a manager."""

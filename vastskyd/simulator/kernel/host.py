@@ -11,6 +11,7 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.model.device_names import snapshot_dm_name, volume_dm_name
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import NodeId
+from vastskyd.simulator.backup_targets import FakeRun
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, KernelState, Op, PowerLostError
 from vastskyd.simulator.kernel.contents import Contents
@@ -54,6 +55,7 @@ class FakeHost:
         self.late: Callable[[], float] | None = None
         self.servers: dict[NodeId, ServerProcess] = {}
         self.servers_ended: dict[NodeId, None] = {}
+        self.backup_runs: dict[str, FakeRun] = {}
         self._rng = rng
         self._contents = contents
         self._pids = 1000
@@ -83,6 +85,7 @@ class FakeHost:
             server.die()
         self.servers.clear()
         self.servers_ended.clear()
+        self.backup_runs.clear()
         kernel.die()
         for block in blocks:
             if isinstance(block, DiskBlock):

@@ -5,6 +5,17 @@ Text after "API:" appears in the D-Bus reference only. model/api/methods.py has 
 of each request, and dbus/interfaces.py its errors.
 """
 
+from vastskyd.model.api.requests.backups import (
+    AddBackupTarget,
+    CreateBackup,
+    DeleteBackup,
+    ListBackups,
+    ListBackupTargets,
+    RemoveBackupTarget,
+    RestoreBackup,
+    SetBackupSchedule,
+    VerifyBackups,
+)
 from vastskyd.model.api.requests.base import (
     LONG_POLL_MAX_S,
     PAGE_MAX,
@@ -92,6 +103,7 @@ from vastskyd.model.api.requests.volumes import (
 )
 
 __all__ = [
+    "AddBackupTarget",
     "AddShareUser",
     "AttachSnapshot",
     "AttachVolume",
@@ -100,10 +112,12 @@ __all__ = [
     "ChangeRequest",
     "CloneVolume",
     "CountVolumes",
+    "CreateBackup",
     "CreateShare",
     "CreateSnapshot",
     "CreateToken",
     "CreateVolume",
+    "DeleteBackup",
     "DeleteShare",
     "DeleteSnapshot",
     "DeleteVolume",
@@ -120,6 +134,8 @@ __all__ = [
     "InitCluster",
     "JobStarted",
     "JoinCluster",
+    "ListBackupTargets",
+    "ListBackups",
     "ListChanges",
     "ListDisks",
     "ListEvents",
@@ -132,10 +148,12 @@ __all__ = [
     "PAGE_MAX",
     "Paged",
     "PasswordRequest",
+    "RemoveBackupTarget",
     "RemoveNode",
     "RemoveShareUser",
     "RenameVolume",
     "RenewCa",
+    "RestoreBackup",
     "ResumeNode",
     "RetireDisk",
     "Revision",
@@ -143,6 +161,7 @@ __all__ = [
     "ScrubVolume",
     "ServeMount",
     "ServeVolume",
+    "SetBackupSchedule",
     "SetClusterTransport",
     "SetCopies",
     "SetCopiesApart",
@@ -165,6 +184,7 @@ __all__ = [
     "UnshareVolume",
     "Unsubscribe",
     "UserRequest",
+    "VerifyBackups",
     "VolumeOrder",
     "LONG_POLL_MAX_S",
 ]

@@ -4,6 +4,13 @@
 manual page and the D-Bus XML.
 """
 
+from vastskyd.model.api.views.backups import (
+    BackupStatus,
+    BackupTargetList,
+    BackupTargetView,
+    VolumeBackup,
+    VolumeBackupList,
+)
 from vastskyd.model.api.views.cluster import (
     ClusterStatus,
     DiskStates,
@@ -49,6 +56,9 @@ from vastskyd.model.api.views.volumes import (
 )
 
 __all__ = [
+    "BackupStatus",
+    "BackupTargetList",
+    "BackupTargetView",
     "ChangeList",
     "ChangedRange",
     "ClusterStatus",
@@ -82,6 +92,8 @@ __all__ = [
     "SnapshotList",
     "SnapshotView",
     "SubjectType",
+    "VolumeBackup",
+    "VolumeBackupList",
     "VolumeCopy",
     "VolumeCounts",
     "VolumeHealths",

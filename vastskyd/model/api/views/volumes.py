@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
+from vastskyd.model.api.views.backups import BackupStatus
 from vastskyd.model.cluster.records import (
     AttachmentState,
     Layout,
@@ -170,6 +171,7 @@ class VolumeView(Record):
         "snapshot_keep": 1,
         "served_address": 2,
         "service": 2,
+        "backups": 2,
     }
 
     id: VolumeId
@@ -228,6 +230,8 @@ class VolumeView(Record):
     """The volume's floating address, with its prefix length; empty if it has none."""
     service: ServiceView | None = None
     """The volume's services; none if it is not served."""
+    backups: tuple[BackupStatus, ...] = ()
+    """The volume's backup schedules and last results, for each target."""
 
 
 class ServedAt(Record):

@@ -1,0 +1,304 @@
+"""The program of vastsky-backup-job@.service: performs one operation on a target.
+
+It reads its work from the run's directory and its secrets from a credential, and reports progress
+and the result in a file there. Only its devices connect it to the cluster.
+"""
+
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from threading import Event
+from typing import Final
+
+import msgspec
+
+from vastskyd.backups.target import Target
+from vastskyd.backups.values import Backup, Retention, Source, VolumeInfo
+from vastskyd.model.backup_access import BackupAccess
+from vastskyd.model.cluster.backups import BackedUpVolume, Operation, Work
+from vastskyd.model.errors import (
+    TEXT_LENGTH_MAX,
+    CancelledError,
+    ConflictError,
+    DeviceError,
+    InvalidError,
+    NotFoundError,
+    VastskyError,
+)
+from vastskyd.model.ids import BY_ID, VolumeId
+from vastskyd.model.state.backup_state import (
+    ACCESS_FILE,
+    INPUT_FILE,
+    STATUS_FILE,
+    FoundBackup,
+    RunInput,
+    RunStatus,
+)
+from vastskyd.stream.device_writer import VolumeWriter, open_exclusive
+from vastskyd.stream.format import Part
+
+DEVICES: Final = Path("/dev/vastsky") / BY_ID
+_REPORT_EVERY_S: Final = 1.0
+_UDEV_TIMEOUT_S: Final = 60.0
+_UDEV_POLL_S: Final = 0.1
+# Each volume has its own repository, which takes half a second to open.
+_VOLUMES_PER_PAGE: Final = 16
+_NAMED_MAX: Final = 10
+
+
+def main(directory: Path) -> int:
+    """Runs the work. An error of the work is a result, and no failure of the unit."""
+    cancel = Event()
+    signal.signal(signal.SIGTERM, lambda *_: cancel.set())
+    credential = Path(os.environ.get("CREDENTIALS_DIRECTORY", directory)) / ACCESS_FILE
+    try:
+        access = msgspec.json.decode(credential.read_bytes(), type=BackupAccess)
+        given = msgspec.json.decode((directory / INPUT_FILE).read_bytes(), type=RunInput)
+    except OSError as error:
+        sys.stderr.write(f"cannot read {error.filename}: {error.strerror}\n")
+        return 1
+    cache = os.environ.get("CACHE_DIRECTORY")
+    target = Target(access, Path(cache) if cache else None, cancel)
+    status = BackupJob(directory, given, target, cancel).run()
+    if status.error_code:
+        sys.stderr.write(f"{given.work.operation} on {given.work.target}: {status.message}\n")
+    return 0
+
+
+class BackupJob:
+    def __init__(
+        self,
+        directory: Path,
+        given: RunInput,
+        target: Target,
+        cancel: Event,
+        devices: Path = DEVICES,
+    ) -> None:
+        self._directory = directory
+        self._given = given
+        self._work = given.work
+        self._target = target
+        self._cancel = cancel
+        self._devices = devices
+        self._status = RunStatus(id=directory.name)
+        self._reported_s = 0.0
+
+    def run(self) -> RunStatus:
+        operations: dict[Operation, Callable[[], None]] = {
+            Operation.OPEN: self._open,
+            Operation.LIST: self._list,
+            Operation.BACK_UP: self._back_up,
+            Operation.FIND: self._find,
+            Operation.RESTORE: self._restore,
+            Operation.VERIFY: self._verify,
+            Operation.REPAIR: self._repair,
+            Operation.DELETE: self._delete,
+            Operation.MAINTAIN: self._maintain,
+        }
+        try:
+            operations[self._work.operation]()
+        except CancelledError:  # vastskyd ignores the result of a run that it stops
+            self._fail(ConflictError("the job's unit was stopped, as at a shutdown"))
+        except VastskyError as error:
+            self._fail(error)
+        self._report(ended=True)
+        return self._status
+
+    def _fail(self, error: VastskyError) -> None:
+        message, hint = error.message[:TEXT_LENGTH_MAX], error.hint[:TEXT_LENGTH_MAX]
+        self._set(error_code=error.code, message=message, hint=hint)
+
+    def _set(self, **members: object) -> None:
+        self._status = msgspec.structs.replace(self._status, **members)
+
+    def _report(self, **members: object) -> None:
+        self._set(**members)
+        self._reported_s = time.monotonic()
+        new = self._directory / f"{STATUS_FILE}.new"
+        new.write_bytes(msgspec.json.encode(self._status))
+        new.replace(self._directory / STATUS_FILE)
+
+    def _progress(self, done_bytes: int, total_bytes: int) -> None:
+        self._set(done_bytes=done_bytes, total_bytes=total_bytes)
+        if time.monotonic() - self._reported_s >= _REPORT_EVERY_S:
+            self._report()
+
+    def _device(self, name: str) -> str:
+        """Waits for udev to create the device's link."""
+        path, deadline_s = self._devices / name, time.monotonic() + _UDEV_TIMEOUT_S
+        while not path.exists():
+            if self._cancel.wait(_UDEV_POLL_S):
+                raise CancelledError("it was cancelled")
+            if time.monotonic() > deadline_s:
+                raise DeviceError(f"udev has not created {path}", hint="see `udevadm settle`")
+        return str(path)
+
+    # --- operations -----------------------------------------------------------------------
+
+    def _open(self) -> None:
+        created = self._target.initialize()
+        self._set(message="created a new catalog" if created else "opened the existing catalog")
+
+    def _back_up(self) -> None:
+        work, volume = self._work, _volume(self._work)
+        source = Source(
+            device=self._device(f"{volume.id}@{work.device}"),
+            volume=_info(volume),
+            label=work.label,
+            content=f"{volume.id}.{work.device}",
+            made_s=work.made_s,
+            mapped=self._given.mapped,
+            changed=self._given.changed,
+            base_content=f"{volume.id}.{work.base}" if work.base else "",
+            scheduled=work.keep is not None,
+        )
+        self._report(message=f"copying to {work.target}")
+        backup = self._target.back_up(source, self._progress)
+        self._set(backups=(_found(backup),), message="")
+        if work.keep is not None:
+            keep = Retention(**msgspec.structs.asdict(work.keep))
+            expire = partial(self._target.apply_retention, volume.id, keep)
+            self._tidy("removing old backups", expire)
+
+    def _tidy(self, activity: str, act: Callable[[], object]) -> None:
+        """Performs a step whose failure does not undo the operation, and becomes a remark."""
+        self._report(message=activity)
+        try:
+            act()
+        except VastskyError as error:
+            self._set(message=error.message[:TEXT_LENGTH_MAX])
+        else:
+            self._set(message="")
+
+    def _find(self) -> None:
+        backup = self._target.find(self._work.selector)
+        self._set(backups=(_found(backup),), volume=_described(self._target.describe(backup)))
+
+    def _restore(self) -> None:
+        """The new volume reads as zeros, and an earlier attempt has written only the same data."""
+        volume, backup = _volume(self._work), self._target.find(self._work.selector)
+        self._report(message=f"copying from {self._work.target}", total_bytes=backup.data_bytes)
+        with open_exclusive(self._device(volume.id), volume.name) as fd:
+            if os.lseek(fd, 0, os.SEEK_END) < backup.size_bytes:
+                raise ConflictError(f"volume {volume.name} is smaller than backup {backup.name}")
+            writer = VolumeWriter(fd, incremental=True, discard=False, show=lambda _: None)
+            self._target.restore(
+                backup,
+                lambda offset, content: writer.write(Part(offset, len(content), content)),
+                self._progress,
+            )
+            writer.end()
+        self._set(backups=(_found(backup),), message="")
+
+    def _delete(self) -> None:
+        backup = self._target.find(self._work.selector)
+        self._target.delete(backup)
+        self._set(backups=(_found(backup),))
+        self._tidy("freeing space", lambda: self._target.prune(backup.volume_id))
+
+    def _selected(self) -> dict[str, str]:
+        """Returns the names of the volumes that the work selects, by id."""
+        text, known = self._work.selector, self._work.volume
+        return {
+            volume_id: name
+            for volume_id, name in self._target.volumes().items()
+            if text in ("", volume_id, name) or (known is not None and known.id == volume_id)
+        }
+
+    def _repositories(self) -> list[str]:
+        if found := sorted(self._selected()):
+            return found
+        raise NotFoundError(
+            f"target {self._work.target} has no backups of volume {self._work.selector}",
+            hint="`vastskyctl backup list` shows the backups",
+        )
+
+    def _verify(self) -> None:
+        """restic counts pack files, which are converted to an estimate in bytes."""
+        work, done_bytes = self._work, 0
+        sizes = {
+            volume_id: sum(each.added_bytes for each in self._target.backups(volume_id))
+            // work.parts
+            for volume_id in self._repositories()
+        }
+        self._report(message=f"reading from {work.target}", total_bytes=sum(sizes.values()))
+
+        def show(start_bytes: int, size_bytes: int, done: int, total: int) -> None:
+            self._progress(start_bytes + size_bytes * done // max(total, 1), sum(sizes.values()))
+
+        for volume_id, size_bytes in sizes.items():
+            progress = partial(show, done_bytes, size_bytes)
+            self._target.verify(volume_id, work.part, work.parts, progress)
+            done_bytes += size_bytes
+        self._set(message="")
+
+    def _repair(self) -> None:
+        self._report(message=f"searching for damaged data on {self._work.target}")
+        lacking = [b.name for each in self._repositories() for b in self._target.repair(each)]
+        names = ", ".join(lacking[:_NAMED_MAX]) + (", …" if lacking[_NAMED_MAX:] else "")
+        self._set(message=f"these backups lack data: {names}" if lacking else "")
+
+    def _maintain(self) -> None:
+        """Verifies even if the target cannot be pruned, as when it is append-only."""
+        self._verify()
+        self._report(message="freeing space")
+        self._target.prune(self._work.selector)
+
+    def _list(self) -> None:
+        """A page token is a volume's name and id, and the number of the last backup on the page."""
+        after, limit = self._work.after, self._work.limit
+        volumes = sorted(f"{name} {volume_id}" for volume_id, name in self._selected().items())
+        later = [each for each in volumes if f"{each} ~" > after]
+        page: list[tuple[str, Backup]] = []
+        more = ""
+        for volume in later[:_VOLUMES_PER_PAGE]:
+            backups = self._target.backups(volume.partition(" ")[2])
+            keys = ((f"{volume} {each.number:010} {each.id}", each) for each in backups)
+            page += [(key, backup) for key, backup in keys if key > after]
+            more = "" if volume == later[-1] else f"{volume} ~"
+            if len(page) >= limit:
+                break
+        page.sort(key=lambda each: each[0])
+        more = page[limit - 1][0] if len(page) > limit else more
+        self._set(backups=tuple(_found(backup) for _, backup in page[:limit]), next=more)
+
+
+def _volume(work: Work) -> BackedUpVolume:
+    if work.volume is None:
+        raise InvalidError(f"{work.operation} needs a volume")
+    return work.volume
+
+
+def _info(volume: BackedUpVolume) -> VolumeInfo:
+    thin = "yes" if volume.thin else "no"
+    return VolumeInfo(
+        id=volume.id,
+        name=volume.name,
+        size_bytes=volume.size_bytes,
+        sector_bytes=volume.sector_bytes,
+        settings={"copies": str(volume.copies), "layout": volume.layout, "thin": thin},
+    )
+
+
+def _described(info: VolumeInfo) -> BackedUpVolume:
+    copies = 0
+    with suppress(ValueError):
+        copies = int(info.settings.get("copies", "")[:3])
+    return BackedUpVolume(
+        id=VolumeId(info.id),
+        name=info.name,
+        size_bytes=info.size_bytes,
+        sector_bytes=info.sector_bytes,
+        copies=copies,
+        layout=info.settings.get("layout", ""),
+        thin=info.settings.get("thin") == "yes",
+    )
+
+
+def _found(backup: Backup) -> FoundBackup:
+    return msgspec.convert(backup, FoundBackup, from_attributes=True)

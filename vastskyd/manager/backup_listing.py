@@ -1,0 +1,77 @@
+"""Forwards a request for the backups on a target to a head, which reads them from there."""
+
+from collections.abc import Callable
+
+from vastskyd.manager.state.backups import find_target, plan_of, usable_heads
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.api.paging import check_limit
+from vastskyd.model.api.requests import ListBackups
+from vastskyd.model.api.views import VolumeBackup, VolumeBackupList
+from vastskyd.model.cluster.backups import BackedUpVolume, Operation, Work, backup_selector
+from vastskyd.model.errors import FailedError, InvalidError, UnreachableError, from_code
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.protocol.peer_requests import ReadBackups
+from vastskyd.model.state.backup_state import FoundBackup, RunStatus
+from vastskyd.ports.peers import Peers
+
+_TIMEOUT_S = 30.0
+_TOKEN_LENGTH_MAX = 256
+_BEFORE_FIRST = " "  # a page token that sorts before all others
+
+
+async def list_backups(
+    current: Callable[[], PlanningContext], peers: Peers, request: ListBackups
+) -> VolumeBackupList:
+    """Always asks the same head, which keeps the page that it is reading."""
+    work = _work(current(), request)
+    heads = usable_heads(current(), work.target)
+    if not heads:
+        raise UnreachableError(
+            "no head that supports backups is online", hint="`vastskyctl node list` shows the heads"
+        )
+    status = await peers.call(heads[0], ReadBackups(work=work), _TIMEOUT_S)
+    if not isinstance(status, RunStatus):
+        raise FailedError(f"{heads[0]} has not answered with a list of backups")
+    if status.error_code:
+        raise from_code(status.error_code, f"on {heads[0]}: {status.message}", status.hint)
+    context = current()
+    return VolumeBackupList(
+        backups=tuple(_view(context, work.target, each) for each in status.backups),
+        next=status.next if status.ended else request.after or _BEFORE_FIRST,
+    )
+
+
+def _work(context: PlanningContext, request: ListBackups) -> Work:
+    check_limit(request)
+    if len(request.after) > _TOKEN_LENGTH_MAX:
+        raise InvalidError("the page token is too long", hint="pass the previous answer's `next`")
+    target = find_target(context, request.target)
+    known = context.records.volume_named(request.volume)  # it may have been renamed
+    volume = None if known is None else BackedUpVolume(id=known.id, name=known.name, size_bytes=0)
+    return Work(
+        operation=Operation.LIST,
+        target=target.name,
+        access=target.access,
+        selector=request.volume and backup_selector(request.volume, label=False),
+        volume=volume,
+        after=request.after.removeprefix(_BEFORE_FIRST),
+        limit=request.limit,
+    )
+
+
+def _view(context: PlanningContext, target: str, backup: FoundBackup) -> VolumeBackup:
+    volume = context.records.volumes.get(VolumeId(backup.volume_id))
+    plan = None if volume is None else plan_of(volume, target)
+    verified_s = 0.0 if plan is None or plan.damage else plan.verified_s
+    return VolumeBackup(
+        name=backup.name,
+        id=backup.id,
+        target=target,
+        volume=backup.volume,
+        volume_id=backup.volume_id,
+        size_bytes=backup.size_bytes,
+        added_bytes=backup.added_bytes,
+        made_s=backup.made_s,
+        scheduled=backup.scheduled,
+        verified_s=verified_s if verified_s >= backup.made_s else 0.0,
+    )

@@ -1,0 +1,283 @@
+"""Executes the requests for backup targets, backups, schedules and restores."""
+
+import re
+from datetime import time
+
+import msgspec
+
+from vastskyd.manager.commands.copies import older_release
+from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
+from vastskyd.manager.rules.backup_snapshots import older_head, start_backup
+from vastskyd.manager.state.backup_times import DAY_S, find_zone, first_time_s, next_time_s
+from vastskyd.manager.state.backups import (
+    backup_in_progress,
+    find_target,
+    knows_backups,
+    plan_of,
+    put_plan,
+    start_task,
+    usable_heads,
+    volumes_with_plans,
+)
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.new_ids import new_volume_id
+from vastskyd.model.api import requests
+from vastskyd.model.backup_access import BackupAccess, check_access
+from vastskyd.model.cluster.backups import (
+    BackedUpVolume,
+    BackupPlan,
+    BackupSchedule,
+    BackupTarget,
+    Keep,
+    Operation,
+    Work,
+    backup_selector,
+    target_name,
+)
+from vastskyd.model.cluster.jobs import Job
+from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity, Volume
+from vastskyd.model.errors import (
+    BusyError,
+    ConflictError,
+    ExistsError,
+    InvalidError,
+    UnreachableError,
+)
+from vastskyd.model.ids import NodeId, VolumeId, volume_name
+from vastskyd.model.times import format_duration
+
+TARGETS_MAX = 64
+TARGETS_PER_VOLUME_MAX = 8
+TASKS_MAX = 256
+EVERY_MIN_S = 300.0
+EVERY_MAX_S = 366 * DAY_S
+KEEP_MAX = 10_000
+_OPENING_MAX = 2
+_TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])")
+_ZONE = re.compile(r"([A-Za-z0-9_+-]{1,30}(/[A-Za-z0-9_+-]{1,30}){0,2})?")
+_WAIT = "wait for it, or cancel it: `vastskyctl job list --running` shows the jobs"
+
+
+# --- targets ------------------------------------------------------------------------------
+
+
+def add_target(context: PlanningContext, request: requests.AddBackupTarget) -> Job:
+    name, targets = target_name(request.name), context.records.backup_targets
+    access = msgspec.convert(request, BackupAccess, from_attributes=True)
+    check_access(access)
+    if name in targets and not request.replace:
+        raise ExistsError(
+            f"there is a backup target {name} already",
+            hint="choose another name, or replace its URL and credentials with --replace",
+        )
+    if name not in targets and len(targets) >= TARGETS_MAX:
+        raise ConflictError(f"a cluster has at most {TARGETS_MAX} backup targets")
+    for other in targets.values():
+        if other.name != name and other.access.url.rstrip("/") == access.url.rstrip("/"):
+            raise ExistsError(f"backup target {other.name} has this URL already")
+    tasks = context.records.backup_tasks.values()
+    opening = [task.work.target for task in tasks if task.work.operation is Operation.OPEN]
+    if name in opening or len(opening) >= _OPENING_MAX:
+        raise BusyError(f"backup target {', '.join(opening)} is being added", hint=_WAIT)
+    if not targets:
+        _check_managers(context)
+    work = Work(operation=Operation.OPEN, target=name, access=access)
+    return start_task(context, work, name, wanted_head=_opening_head(context, request))
+
+
+def _check_managers(context: PlanningContext) -> None:
+    """An older manager cannot load records of backups, so it could not take over."""
+    cluster = context.records.the_cluster()
+    for node in (*cluster.managers, *cluster.new_managers):
+        if context.node_status[node].report is None:
+            raise UnreachableError(
+                f"manager {node} has not reported whether its release supports backups",
+                hint=unreachable_hint(node),
+            )
+        if not knows_backups(context, node):
+            raise older_release([node], "a backup target")
+
+
+def _opening_head(context: PlanningContext, request: requests.AddBackupTarget) -> NodeId:
+    if request.head:
+        return _checked_head(context, request.head)
+    heads = usable_heads(context, "")
+    if not heads:
+        raise UnreachableError(
+            "no head that supports backups is online", hint="`vastskyctl node list` shows the heads"
+        )
+    asker = NodeId(request.asked_by.rpartition(" on ")[2])
+    return asker if asker in heads else heads[0]
+
+
+def _checked_head(context: PlanningContext, name: str) -> NodeId:
+    node = context.records.node(name)
+    if Role.HEAD not in node.roles:
+        raise ConflictError(f"node {name} does not have the head role", hint=HEAD_ROLE_HINT)
+    if not context.node_status[node.id].online:
+        raise UnreachableError(f"node {name} is unreachable", hint=unreachable_hint(node.id))
+    if error := older_head(context, node.id):
+        raise error
+    return node.id
+
+
+def remove_target(context: PlanningContext, request: requests.RemoveBackupTarget) -> None:
+    target = find_target(context, target_name(request.name))
+    for task in context.records.backup_tasks.values():
+        if task.work.target == target.name:
+            raise BusyError(f"job {task.id} uses backup target {target.name}", hint=_WAIT)
+    plans = [(v, plan) for v in volumes_with_plans(context) if (plan := plan_of(v, target.name))]
+    scheduled = sorted(volume.name for volume, plan in plans if plan.schedule is not None)
+    if scheduled and not request.force:
+        names = ", ".join(scheduled[:10]) + (", …" if scheduled[10:] else "")
+        raise BusyError(
+            f"volumes have a backup schedule for target {target.name}: {names}",
+            hint="turn their schedules off, or remove them with the target: --force",
+        )
+    for volume, _ in plans:
+        put_plan(context, volume.id, BackupPlan(target=target.name))
+    context.records.delete(target)
+    message = f"backup target {target.name} is removed; its backups stay at {target.access.url}"
+    context.event(Severity.INFO, "backup-target-removed", context.records.the_cluster().id, message)
+
+
+# --- backups and schedules ----------------------------------------------------------------
+
+
+def _target_for(context: PlanningContext, volume: Volume | None, name: str) -> BackupTarget:
+    """Without a name, returns the only target that the volume uses, or else the cluster's."""
+    if not name and volume is not None and len(volume.backups) == 1:
+        name = volume.backups[0].target
+    return find_target(context, name)
+
+
+def _check_targets(context: PlanningContext, volume: Volume, target: str) -> None:
+    tasks = (t for t in context.records.backup_tasks.values() if t.volume == volume.id)
+    used = {target, *(plan.target for plan in volume.backups), *(t.work.target for t in tasks)}
+    if len(used) > TARGETS_PER_VOLUME_MAX:
+        raise ConflictError(
+            f"a volume is backed up to at most {TARGETS_PER_VOLUME_MAX} targets",
+            hint=f"give one up: `vastskyctl backup schedule {volume.name} --to TARGET --off`",
+        )
+
+
+def _check_queue(context: PlanningContext) -> None:
+    if len(context.records.backup_tasks) >= TASKS_MAX:
+        raise BusyError(f"{TASKS_MAX} backup jobs are running or queued", hint="try again later")
+
+
+def create_backup(context: PlanningContext, request: requests.CreateBackup) -> Job:
+    volume = context.records.volume(request.volume)
+    target = _target_for(context, volume, request.target)
+    if (task := backup_in_progress(context, volume.id, target.name)) is not None:
+        raise BusyError(
+            f"volume {volume.name} is being backed up to {target.name}",
+            hint=f"wait for it to finish: `vastskyctl job wait {task.id}`",
+        )
+    _check_targets(context, volume, target.name)
+    _check_queue(context)
+    return start_backup(context, volume, target, None)
+
+
+def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) -> None:
+    volume = context.records.volume(request.volume)
+    schedule = _schedule(context, request) if request.every_s else None
+    target = _target_for(context, volume, request.target).name
+    plan, what = BackupPlan(target=target), "no longer backed up"
+    if schedule is not None:
+        _check_targets(context, volume, target)
+        plan = plan_of(volume, target) or plan
+        if (old := plan.schedule) is not None and _times(old) == _times(schedule):
+            schedule = msgspec.structs.replace(old, keep=schedule.keep)
+        plan = msgspec.structs.replace(plan, schedule=schedule)
+        what = f"backed up every {format_duration(schedule.every_s)}"
+    if plan != (plan_of(volume, target) or BackupPlan(target=target)):
+        put_plan(context, volume.id, plan)
+        message = f"volume {volume.name} is {what} to {target}"
+        context.event(Severity.INFO, "backup-schedule-set", volume.id, message)
+
+
+def _times(schedule: BackupSchedule) -> tuple[float, str, str]:
+    return schedule.every_s, schedule.at, schedule.time_zone
+
+
+def _schedule(context: PlanningContext, request: requests.SetBackupSchedule) -> BackupSchedule:
+    if not EVERY_MIN_S <= request.every_s <= EVERY_MAX_S:
+        raise InvalidError(
+            "the interval between backups is out of range", hint="ask for 5m to 366d, or 0 for none"
+        )
+    counts = {each: getattr(request, f"keep_{each}") for each in Keep.__struct_fields__}
+    for each, count in counts.items():
+        if not 0 <= count <= KEEP_MAX:
+            raise InvalidError(f"keep_{each} cannot be {count}", hint=f"ask for 0 to {KEEP_MAX}")
+    now_s, every_s = float(int(context.wall_s)), float(round(request.every_s))
+    schedule = BackupSchedule(every_s=every_s, first_s=now_s, due_s=now_s, keep=Keep(**counts))
+    if not request.at:
+        return schedule
+    match = _TIME_OF_DAY.fullmatch(request.at)
+    if match is None:
+        raise InvalidError(f"{request.at[:40]!r} is not a time of day", hint="write 02:00 or 23:30")
+    zone = find_zone(request.time_zone) if _ZONE.fullmatch(request.time_zone) else None
+    if zone is None:
+        raise InvalidError(
+            f"the manager does not know the time zone {request.time_zone[:100]!r}",
+            hint="`timedatectl list-timezones` lists the names",
+        )
+    at = time(int(match[1]), int(match[2]))
+    schedule = msgspec.structs.replace(
+        schedule,
+        first_s=first_time_s(at, zone, context.wall_s),
+        at=at.isoformat("minutes"),
+        time_zone=request.time_zone,
+    )
+    return msgspec.structs.replace(schedule, due_s=next_time_s(schedule, context.wall_s))
+
+
+# --- existing backups ---------------------------------------------------------------------
+
+
+def _find_volume(context: PlanningContext, selector: str) -> Volume | None:
+    text = selector.partition("@")[0]
+    return context.records.volumes.get(VolumeId(text)) or context.records.volume_named(text)
+
+
+def _work(context: PlanningContext, operation: Operation, selector: str, target_text: str) -> Work:
+    _check_queue(context)
+    target = _target_for(context, _find_volume(context, selector), target_text)
+    return Work(operation=operation, target=target.name, access=target.access, selector=selector)
+
+
+def verify_backups(context: PlanningContext, request: requests.VerifyBackups) -> Job:
+    operation = Operation.REPAIR if request.repair else Operation.VERIFY
+    work = _work(context, operation, backup_selector(request.volume, label=False), request.target)
+    volume = _find_volume(context, work.selector)
+    if volume is None or plan_of(volume, work.target) is None:
+        return start_task(context, work, work.selector)
+    by_id = msgspec.structs.replace(work, selector=volume.id)
+    return start_task(context, by_id, volume.name, volume.id)
+
+
+def delete_backup(context: PlanningContext, request: requests.DeleteBackup) -> Job:
+    selector = backup_selector(request.backup, label=True)
+    return start_task(context, _work(context, Operation.DELETE, selector, request.target), selector)
+
+
+def restore_backup(context: PlanningContext, request: requests.RestoreBackup) -> Job:
+    """Starts the job. The volume is created when a head has read its size from the target."""
+    name = volume_name(request.name)
+    work = _work(context, Operation.FIND, backup_selector(request.backup), request.target)
+    tasks = context.records.backup_tasks.values()
+    reserved = (t.work.volume for t in tasks if t.work.operation is Operation.FIND)
+    if context.records.volume_named(name) or any(v and v.name == name for v in reserved):
+        raise ExistsError(
+            f"there is a volume {name} already",
+            hint="a restore creates a new volume: choose another name, and rename it afterwards",
+        )
+    if not 0 <= request.copies <= COPIES_MAX:
+        raise InvalidError(
+            f"a volume cannot have {request.copies} copies", hint=f"ask for 1 to {COPIES_MAX}"
+        )
+    head = _checked_head(context, request.head) if request.head else None
+    new = BackedUpVolume(id=new_volume_id(context), name=name, size_bytes=0)
+    work = msgspec.structs.replace(work, volume=new)
+    return start_task(context, work, name, new.id, head, request.copies)

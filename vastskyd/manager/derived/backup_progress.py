@@ -1,0 +1,43 @@
+"""Describes what the jobs that work on backup targets are doing, or waiting for."""
+
+from vastskyd.manager.rules.backup_tasks import blocker, possible_heads, task_on
+from vastskyd.manager.state.backups import run_status
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.waiting import waiting_for_nodes
+from vastskyd.model.cluster.backups import BackupTask, Operation
+from vastskyd.model.cluster.records import Role
+
+_ACTIVITIES = {
+    Operation.OPEN: "opening the catalog of",
+    Operation.BACK_UP: "finding the blocks to copy to",
+    Operation.FIND: "looking for the backup on",
+    Operation.RESTORE: "looking for the backup on",
+    Operation.DELETE: "deleting the backup from",
+}
+
+
+def run_progress(context: PlanningContext, task: BackupTask) -> tuple[int, str]:
+    """Returns the progress of a task that has a head."""
+    status, work = run_status(context, task), task.work
+    activity = f"{_ACTIVITIES.get(work.operation, 'reading from')} {work.target}"
+    if status is not None and status.message and not status.ended:
+        activity = status.message
+    unreachable = waiting_for_nodes(context, filter(None, [task.head]))
+    return 0 if status is None else status.done_bytes, unreachable or f"{task.head} is {activity}"
+
+
+def queue_note(context: PlanningContext, task: BackupTask) -> str:
+    """Returns the job that a queued task waits for; empty if it waits for none."""
+    others = (task_on(context, head) for head in possible_heads(context, task))
+    other = blocker(context, task) or next(filter(None, others), None)
+    if other is None:
+        return ""
+    job = context.records.jobs[other.id]
+    return f"queued behind job {job.id} ({job.kind} {job.about}) on {other.head}"
+
+
+def missing_head(context: PlanningContext, task: BackupTask) -> str:
+    heads = [node.id for node in context.records.nodes.values() if Role.HEAD in node.roles]
+    return waiting_for_nodes(context, [task.wanted_head] if task.wanted_head else heads) or (
+        "waiting for a head that supports backups and is not in maintenance"
+    )

@@ -1,0 +1,227 @@
+"""Ends backup tasks, and records their results in the targets, plans and events."""
+
+from collections.abc import Callable
+
+import msgspec
+
+from vastskyd.manager.rules.restores import create_restored_volume
+from vastskyd.manager.state.backup_times import DAY_S, next_time_s
+from vastskyd.manager.state.backups import plan_of, put_plan, start_task
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.backups import BackupPlan, BackupTarget, BackupTask, Operation, Work
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.errors import (
+    CancelledError,
+    DamagedError,
+    FailedError,
+    VastskyError,
+)
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.backup_state import FoundBackup, RunStatus
+from vastskyd.model.units import format_size
+
+MAINTAIN_EVERY_S = 7 * DAY_S
+CHECK_PARTS = 4
+_ERROR_LENGTH_MAX = 1000
+
+
+def release_source(context: PlanningContext, task: BackupTask) -> None:
+    """Lets the head unmap the task's snapshot, and detach a volume that only the backup needs."""
+    volume = context.records.volumes.get(task.volume)
+    source = None if volume is None else volume.backup_source
+    if volume is not None and source is not None and source.device == task.work.device:
+        context.records.put(msgspec.structs.replace(volume, backup_source=None))
+
+
+def end_task(context: PlanningContext, task: BackupTask, message: str) -> None:
+    release_source(context, task)
+    context.records.delete(task)
+    context.end_job(context.records.jobs[task.id], message)
+
+
+def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -> None:
+    """Fails the job. Other rules then delete its snapshot, or its incomplete volume."""
+    job, work = context.records.jobs[task.id], task.work
+    release_source(context, task)
+    context.records.delete(task)
+    context.fail_job(job, error)
+    volume, plan = context.records.volumes.get(task.volume), _plan(context, task)
+    if isinstance(error, CancelledError):
+        if plan is not None and work.keep is not None:
+            put_plan(context, task.volume, _with_next_time(context, plan))
+    elif work.operation is Operation.BACK_UP:
+        if volume is not None:
+            record_failure(context, volume, work.target, error)
+    elif isinstance(error, DamagedError) and work.operation is not Operation.OPEN:
+        if plan is not None:
+            damage = error.message[:_ERROR_LENGTH_MAX]
+            put_plan(context, task.volume, msgspec.structs.replace(plan, damage=damage))
+        message = f"{job.about} on target {work.target}: {error.message}"
+        context.event(Severity.ERROR, "backup-damaged", job.subject, message)
+    elif work.operation is Operation.MAINTAIN:
+        message = f"the backups of {job.about} on {work.target} were not pruned: {error.message}"
+        context.event(Severity.WARNING, "backup-prune-failed", job.subject, message)
+
+
+def record_failure(
+    context: PlanningContext, volume: Volume, target: str, error: VastskyError
+) -> None:
+    """Stores why a backup has failed. Retries that fail for the same reason write no event."""
+    plan = plan_of(volume, target) or BackupPlan(target=target)
+    why = "; ".join(filter(None, (error.message, error.hint)))[:_ERROR_LENGTH_MAX]
+    failed = msgspec.structs.replace(
+        plan, failures=plan.failures + 1, failed_s=context.wall_s, error=why
+    )
+    put_plan(context, volume.id, failed)
+    if why != plan.error:
+        message = f"the backup of volume {volume.name} to {target} failed: {why}"
+        context.event(Severity.ERROR, "backup-failed", volume.id, message)
+
+
+def record_success(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    try:
+        _RESULTS[task.work.operation](context, task, status)
+    except VastskyError as error:
+        fail_task(context, task, error)
+
+
+def _plan(context: PlanningContext, task: BackupTask) -> BackupPlan | None:
+    volume = context.records.volumes.get(task.volume)
+    return None if volume is None else plan_of(volume, task.work.target)
+
+
+def _with_next_time(context: PlanningContext, plan: BackupPlan) -> BackupPlan:
+    if plan.schedule is None:
+        return plan
+    due_s = next_time_s(plan.schedule, context.wall_s)
+    return msgspec.structs.replace(
+        plan, schedule=msgspec.structs.replace(plan.schedule, due_s=due_s)
+    )
+
+
+def _the_backup(status: RunStatus) -> FoundBackup:
+    if len(status.backups) != 1:
+        raise FailedError("the head has not reported which backup it worked on")
+    return status.backups[0]
+
+
+def _opened(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    assert task.head is not None  # noqa: S101 - it has reported
+    work, before = task.work, context.records.backup_targets.get(task.work.target)
+    created_s = context.wall_s if before is None else before.created_s
+    context.records.put(
+        BackupTarget(name=work.target, access=work.access, head=task.head, created_s=created_s)
+    )
+    message = (
+        f"backup target {work.target} {'added' if before is None else 'changed'}: {status.message}"
+        f" at {work.access.url}"
+    )
+    context.event(Severity.INFO, "backup-target-added", context.records.the_cluster().id, message)
+    if work.access.url.startswith("/"):
+        message += f" on {task.head}"
+    end_task(context, task, message)
+
+
+def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    work, backup = task.work, _the_backup(status)
+    plan = _plan(context, task) or BackupPlan(target=work.target)
+    is_maintenance_due = plan.maintained_s and not (
+        0 <= context.wall_s - plan.maintained_s < MAINTAIN_EVERY_S
+    )
+    plan = msgspec.structs.replace(
+        plan if work.keep is None else _with_next_time(context, plan),
+        base=work.device,
+        last_backup=backup.name,
+        last_success_s=work.made_s,
+        added_bytes=backup.added_bytes,
+        failures=0,
+        failed_s=0.0,
+        error="",
+        maintained_s=context.wall_s if is_maintenance_due else plan.maintained_s or context.wall_s,
+    )
+    put_plan(context, task.volume, plan)
+    message = f"backup {backup.name} is on {work.target}; {format_size(backup.added_bytes)} added"
+    context.event(Severity.INFO, "backup-created", task.volume, message)
+    if status.message:
+        warning = f"old backups of {backup.volume} stay on {work.target}: {status.message}"
+        context.event(Severity.WARNING, "backup-prune-failed", task.volume, warning)
+        message += f"; {warning}"
+    end_task(context, task, message)
+    if is_maintenance_due:
+        maintenance = Work(
+            operation=Operation.MAINTAIN,
+            target=work.target,
+            access=work.access,
+            selector=task.volume,
+            part=plan.checks % CHECK_PARTS + 1,
+            parts=CHECK_PARTS,
+        )
+        start_task(context, maintenance, backup.volume, task.volume)
+
+
+def _found(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    create_restored_volume(context, task, _the_backup(status), status.volume)
+
+
+def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    """The job ends when the volume is detached (restores.py)."""
+    outcome = f"restored from backup {_the_backup(status).name} on {task.work.target}"
+    context.records.put(msgspec.structs.replace(task, head=None, run=None, outcome=outcome))
+
+
+def _change_plan(context: PlanningContext, task: BackupTask, **members: object) -> None:
+    if (plan := _plan(context, task)) is not None:
+        put_plan(context, task.volume, msgspec.structs.replace(plan, **members))
+
+
+def _verified(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    _change_plan(context, task, damage="", verified_s=context.records.jobs[task.id].started_s)
+    about = context.records.jobs[task.id].about
+    end_task(context, task, f"the backups of {about} on {task.work.target} are intact")
+
+
+def _repaired(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    _change_plan(context, task, base=0)
+    about = context.records.jobs[task.id].about
+    if not status.message:
+        _change_plan(context, task, damage="")
+        end_task(context, task, f"the backups of {about} on {task.work.target} are intact now")
+        return
+    message = (
+        f"damaged data is removed from {task.work.target}, and {status.message}; create a backup,"
+        " which stores it again if the volume still has it, then verify, and delete what stays"
+        " damaged"
+    )
+    end_task(context, task, message)
+
+
+def _deleted(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    backup = _the_backup(status)
+    owner = msgspec.structs.replace(task, volume=VolumeId(backup.volume_id))
+    if (plan := _plan(context, owner)) is not None and plan.last_backup == backup.name:
+        _change_plan(context, owner, base=0, last_backup="", last_success_s=0.0, added_bytes=0)
+    message = f"backup {backup.name} is deleted from {task.work.target}"
+    context.event(Severity.INFO, "backup-deleted", backup.volume_id, message)
+    if status.message:
+        message += f"; its space is not freed yet: {status.message}"
+    end_task(context, task, message)
+
+
+def _maintained(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    work, plan = task.work, _plan(context, task)
+    _change_plan(context, task, checks=0 if plan is None else plan.checks + 1)
+    about = context.records.jobs[task.id].about
+    message = f"the backups of {about} on {work.target} are pruned"
+    end_task(context, task, f"{message}; part {work.part} of {work.parts} of their data is intact")
+
+
+_RESULTS: dict[Operation, Callable[[PlanningContext, BackupTask, RunStatus], None]] = {
+    Operation.OPEN: _opened,
+    Operation.BACK_UP: _backed_up,
+    Operation.FIND: _found,
+    Operation.RESTORE: _restored,
+    Operation.VERIFY: _verified,
+    Operation.REPAIR: _repaired,
+    Operation.DELETE: _deleted,
+    Operation.MAINTAIN: _maintained,
+}

@@ -1,0 +1,83 @@
+"""Starts the backups that are due by a volume's schedules."""
+
+from collections import Counter
+
+import msgspec
+
+from vastskyd.manager.rules.backup_results import record_failure
+from vastskyd.manager.rules.backup_snapshots import has_backup_devices_in_use, start_backup
+from vastskyd.manager.state.backup_times import is_ahead, is_due, next_time_s
+from vastskyd.manager.state.backups import backup_in_progress, put_plan
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Operation
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.errors import ConflictError, NoSpaceError
+from vastskyd.model.ids import NodeId
+
+# A backup holds a snapshot while it is queued, so further ones that are due wait without a job.
+_PER_HEAD = 2
+_DETACHED_MAX = 8
+
+
+def has_backup_work(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the rules for backups may change the volume."""
+    if volume.restoring or volume.backup_source is not None or has_backup_devices_in_use(volume):
+        return True
+    wall_s = context.wall_s
+    return any(is_due(plan, wall_s) or is_ahead(plan, wall_s) for plan in volume.backups)
+
+
+def start_due_backups(context: PlanningContext) -> None:
+    """Starts the backups that have been due longest first."""
+    due = []
+    for volume in context.volumes():
+        for plan in volume.backups:
+            if plan.schedule is not None and is_ahead(plan, context.wall_s):
+                due_s = next_time_s(plan.schedule, context.wall_s)
+                schedule = msgspec.structs.replace(plan.schedule, due_s=due_s)
+                put_plan(context, volume.id, msgspec.structs.replace(plan, schedule=schedule))
+            elif plan.schedule is not None and is_due(plan, context.wall_s):
+                due.append((plan.schedule.due_s, volume.id, plan.target, plan, plan.schedule))
+    started = _backups_by_head(context) if due else Counter()
+    for _, volume_id, target, plan, schedule in sorted(due):
+        volume = context.records.volumes[volume_id]
+        head = _head_of(volume)
+        if (
+            started[head] < (_PER_HEAD if head else _DETACHED_MAX)
+            and (not head or context.node_status[head].online)
+            and backup_in_progress(context, volume_id, target) is None
+            and not _is_starting(context)
+            and not context.has_started_enough(volume_id)
+        ):
+            context.started.add(f"backup of {volume_id}")
+            started[head] += 1
+            _start(context, volume, plan, schedule)
+
+
+def _is_starting(context: PlanningContext) -> bool:
+    """Returns whether a connected host has yet to report which features it supports."""
+    statuses = (context.node_status[node] for node in context.records.nodes)
+    return any(status.online and status.report is None for status in statuses)
+
+
+def _head_of(volume: Volume) -> NodeId:
+    on = volume.user_attachment()
+    return NodeId("") if on is None else on.head
+
+
+def _backups_by_head(context: PlanningContext) -> Counter[NodeId]:
+    volumes = context.records.volumes
+    return Counter(
+        _head_of(volumes[task.volume])
+        for task in context.records.backup_tasks.values()
+        if task.work.operation is Operation.BACK_UP and task.volume in volumes
+    )
+
+
+def _start(
+    context: PlanningContext, volume: Volume, plan: BackupPlan, schedule: BackupSchedule
+) -> None:
+    try:
+        start_backup(context, volume, context.records.backup_targets[plan.target], schedule.keep)
+    except (ConflictError, NoSpaceError) as error:
+        record_failure(context, volume, plan.target, error)

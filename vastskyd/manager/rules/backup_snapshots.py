@@ -1,0 +1,130 @@
+"""Creates and deletes the thin devices that backups read and compare with.
+
+They are in no snapshot listing, and do not count towards the limit of snapshots. A device is
+deleted as soon as neither a task nor a plan refers to it, which covers every way a job can end.
+"""
+
+from datetime import UTC, datetime
+
+import msgspec
+
+from vastskyd.manager.rules.pools import with_pool, with_step, without_device
+from vastskyd.manager.state.backups import knows_backups, put_plan, start_task, tasks_of
+from vastskyd.manager.state.clones import check_copied
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.pool_growth import snapshot_error
+from vastskyd.manager.state.pools import is_thin, older_hosts, pool_report
+from vastskyd.manager.state.sector_sizes import sector_bytes
+from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
+from vastskyd.model.cluster.jobs import Job
+from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, StepKind
+from vastskyd.model.cluster.records import Severity, Volume, VolumeState
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId
+
+_UPGRADE = "upgrade vastskyd there: `vastskyctl status` lists the releases"
+
+
+def start_backup(
+    context: PlanningContext, volume: Volume, target: BackupTarget, keep: Keep | None
+) -> Job:
+    """Records the backup's snapshot, and starts its job. Raises ConflictError or NoSpaceError."""
+    if (on := volume.user_attachment()) is not None and (error := older_head(context, on.head)):
+        raise error
+    volume, pool = _with_pool(context, volume)
+    pool = with_step(pool, StepKind.SNAPSHOT, pool.device)
+    pool = msgspec.structs.replace(pool, backups=(*pool.backups, pool.last))
+    context.records.put(msgspec.structs.replace(volume, pool=pool))
+    work = Work(
+        operation=Operation.BACK_UP,
+        target=target.name,
+        access=target.access,
+        volume=BackedUpVolume(
+            id=volume.id,
+            name=volume.name,
+            size_bytes=volume.size_bytes,
+            sector_bytes=sector_bytes(context, volume),
+            copies=volume.copies,
+            layout=volume.layout.value,
+            thin=is_thin(volume),
+        ),
+        device=pool.last,
+        label=datetime.fromtimestamp(context.wall_s, UTC).strftime("%Y%m%d-%H%M%S"),
+        made_s=context.wall_s,
+        keep=keep,
+    )
+    return start_task(context, work, f"{volume.name}@{work.label}", volume.id)
+
+
+def older_head(context: PlanningContext, head: NodeId) -> ConflictError | None:
+    """Returns an error if the head is known to run a release without backups."""
+    if context.node_status[head].report is None or knows_backups(context, head):
+        return None
+    return ConflictError(f"{head} runs an older vastskyd, which has no backups", hint=_UPGRADE)
+
+
+def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
+    check_copied(context, volume, "be backed up")
+    wait = "wait for its job, which `vastskyctl job list --running` shows"
+    if volume.state is not VolumeState.AVAILABLE:
+        raise ConflictError(f"volume {volume.name} is still being created", hint=wait)
+    if volume.pool is not None:
+        if len(volume.pool.steps) >= 2 * SNAPSHOTS_MAX:
+            raise ConflictError(
+                f"volume {volume.name} has too many changes of its snapshots pending",
+                hint=f"attach it: `vastskyctl volume attach {volume.name} HEAD`",
+            )
+        return volume, volume.pool
+    if volume.growing:
+        raise ConflictError(f"volume {volume.name} is growing", hint=wait)
+    if older := older_hosts(context):
+        raise ConflictError(
+            f"a backup needs a snapshot, which {', '.join(older)} has not reported as supported",
+            hint=_UPGRADE,
+        )
+    return with_pool(context, volume)
+
+
+def has_backup_devices_in_use(volume: Volume) -> bool:
+    """Returns whether the volume's thin devices for backups are not exactly the plans' bases."""
+    devices = () if volume.pool is None else volume.pool.backups
+    if not devices and not volume.backups:
+        return False
+    return set(devices) != {plan.base for plan in volume.backups if plan.base}
+
+
+def delete_backup_snapshots(context: PlanningContext) -> None:
+    for volume in context.volumes():
+        if volume.backups:
+            _drop_bases(context, volume)
+        if volume.pool is not None and volume.pool.backups:
+            _delete_unused(context, context.records.volumes[volume.id])
+
+
+def _drop_bases(context: PlanningContext, volume: Volume) -> None:
+    """Gives up the bases if the pool is out of space: a full read is better than blocked writes.
+    Also forgets bases that a rebuild of the records has not found."""
+    devices = () if volume.pool is None else volume.pool.backups
+    for plan in volume.backups:
+        if plan.base and (plan.base not in devices or snapshot_error(context, volume)):
+            put_plan(context, volume.id, msgspec.structs.replace(plan, base=0))
+            if plan.base in devices:
+                message = (
+                    f"volume {volume.name} is short of space, so the base snapshot for target"
+                    f" {plan.target} is deleted; the next backup reads all data"
+                )
+                context.event(Severity.WARNING, "backup-base-deleted", volume.id, message)
+
+
+def _delete_unused(context: PlanningContext, volume: Volume) -> None:
+    """A device that is still mapped would block the pool's later steps, so it is kept until its
+    head has stopped the run."""
+    pool, report = volume.pool, pool_report(context, volume)
+    assert pool is not None  # noqa: S101 - it has the devices
+    used = {plan.base for plan in volume.backups} | set(() if report is None else report.snapshots)
+    for task in tasks_of(context, volume.id):
+        used |= {task.work.device, 0 if task.run is None else task.run.work.base}
+    for device in set(pool.backups) - used:
+        left = tuple(each for each in pool.backups if each != device)
+        pool = msgspec.structs.replace(without_device(pool, device), backups=left)
+    context.records.put(msgspec.structs.replace(volume, pool=pool))

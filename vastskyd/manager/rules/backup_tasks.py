@@ -1,0 +1,244 @@
+"""Assigns backup tasks to heads, and follows their runs.
+
+A task is queued, then has a head, and gets a run once that head has its devices. It is queued again
+if its volume moves or its head is lost. A head runs one task at a time, and so does each volume's
+repository. Opening a target is short, and does not wait for other tasks.
+"""
+
+import msgspec
+
+from vastskyd.manager.rules.attachment import begin_attachment, is_interrupted
+from vastskyd.manager.rules.backup_results import fail_task, record_success, release_source
+from vastskyd.manager.rules.backup_snapshots import older_head
+from vastskyd.manager.rules.detached_repair import RepairCheck
+from vastskyd.manager.state.backups import knows_backups, plan_of, run_status, usable_heads
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.manager.state.pool_growth import snapshot_error
+from vastskyd.manager.state.pools import has_metadata, pool_report
+from vastskyd.model.cluster.backups import BackupRun, BackupSource, BackupTask, Operation
+from vastskyd.model.cluster.pools import StepKind
+from vastskyd.model.cluster.records import AttachmentState, Volume, VolumeState
+from vastskyd.model.errors import (
+    ConflictError,
+    NoSpaceError,
+    UnreachableError,
+    VastskyError,
+    from_code,
+)
+from vastskyd.model.ids import NodeId
+from vastskyd.model.state.backup_state import RunStatus
+
+RUNS_MAX = 5
+START_TIMEOUT_S = 600.0
+
+_WITH_DEVICE = (Operation.BACK_UP, Operation.RESTORE)
+_RESTORES = (Operation.FIND, Operation.RESTORE)
+_LEAVING = (AttachmentState.DETACHING, AttachmentState.UNFENCED)
+
+
+def follow_backup_tasks(context: PlanningContext) -> None:
+    tasks = context.records.backup_tasks
+    for task in list(tasks.values()):
+        if not task.outcome:
+            _follow(context, task)
+    queued = [t for t in context.records.backup_tasks.values() if not (t.head or t.outcome)]
+    for task in sorted(queued, key=lambda t: (t.work.operation not in _RESTORES, t.number)):
+        if blocker(context, task) is None and (heads := free_heads(context, task)):
+            _assign(context, task, heads[0])
+
+
+def own_volume(context: PlanningContext, task: BackupTask) -> Volume | None:
+    """Returns the volume whose devices the task needs."""
+    return context.records.volumes.get(task.volume) if task.work.operation in _WITH_DEVICE else None
+
+
+# --- the queue ----------------------------------------------------------------------------
+
+
+def _repository(context: PlanningContext, task: BackupTask) -> tuple[str, str]:
+    """Returns the target and the volume, by id if the cluster knows it."""
+    text = task.work.selector.partition("@")[0] or task.volume
+    return task.work.target, context.records.indexes.named.get(text, text)
+
+
+def _active(context: PlanningContext) -> list[BackupTask]:
+    tasks = context.records.backup_tasks.values()
+    return [task for task in tasks if task.head and task.work.operation is not Operation.OPEN]
+
+
+def blocker(context: PlanningContext, task: BackupTask) -> BackupTask | None:
+    """Returns an active task that uses the same repository, or backs up the same volume."""
+    if task.work.operation is Operation.OPEN:
+        return None
+    repository = _repository(context, task)
+    for other in _active(context):
+        both_read = task.work.operation is other.work.operation is Operation.BACK_UP
+        if _repository(context, other) == repository or (both_read and other.volume == task.volume):
+            return other
+    return None
+
+
+def possible_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
+    """Returns the heads that could run the task now, if they were idle."""
+    volume = own_volume(context, task)
+    heads = [task.wanted_head] if task.wanted_head else usable_heads(context, task.work.target)
+    if volume is not None:
+        on = volume.attachment
+        if volume.state is not VolumeState.AVAILABLE or (volume.pool and not has_metadata(volume)):
+            return []
+        if on is not None:
+            heads = [] if on.state in _LEAVING else [on.head]
+        elif not volume.restoring and not RepairCheck(context).is_safe_to_attach(volume):
+            return []
+    statuses = context.node_status
+    return [
+        head
+        for head in heads
+        if statuses[head].online
+        and statuses[head].fresh
+        and knows_backups(context, head)
+        and (volume is None or statuses[head].can_use(volume))
+    ]
+
+
+def task_on(context: PlanningContext, head: NodeId) -> BackupTask | None:
+    return next((task for task in _active(context) if task.head == head), None)
+
+
+def free_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
+    busy = () if task.work.operation is Operation.OPEN else {t.head for t in _active(context)}
+    return [head for head in possible_heads(context, task) if head not in busy]
+
+
+def _assign(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
+    """Reserves the head. detached_repair.py attaches a detached volume there for a backup."""
+    context.records.put(msgspec.structs.replace(task, head=head))
+    volume, work = own_volume(context, task), task.work
+    if volume is None or work.volume is None:
+        return
+    if work.operation is Operation.BACK_UP:
+        source = BackupSource(device=work.device, size_bytes=work.volume.size_bytes, head=head)
+        context.records.put(msgspec.structs.replace(volume, backup_source=source))
+    elif volume.attachment is None:
+        begin_attachment(context, volume, head)
+
+
+# --- runs ---------------------------------------------------------------------------------
+
+
+def _follow(context: PlanningContext, task: BackupTask) -> None:
+    status = run_status(context, task)
+    if error := _obstacle(context, task):
+        fail_task(context, task, error)
+    elif task.head is None:
+        return
+    elif status is not None and status.ended and not status.error_code:
+        record_success(context, task, status)
+    elif _is_interrupted(context, task, task.head):
+        _requeue(context, task)
+    elif task.run is None:
+        _start_run(context, task, task.head)
+    elif status is not None and status.ended:
+        message = f"on {task.head}: {status.message}"
+        fail_task(context, task, from_code(status.error_code, message, status.hint))
+    elif status is not None:
+        _record_total(context, task, status)
+
+
+def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None:
+    """Returns why the task can never complete."""
+    operation, volume = task.work.operation, own_volume(context, task)
+    if volume is None and operation in _WITH_DEVICE:
+        return ConflictError(f"volume {context.records.jobs[task.id].about} was deleted")
+    on = None if volume is None else volume.user_attachment()
+    needed = on.head if on is not None and operation is Operation.RESTORE else task.wanted_head
+    if needed is not None and (needed not in context.records.nodes or context.is_dead(needed)):
+        return UnreachableError(f"{needed} is unreachable", hint="try again on another head")
+    if volume is None or operation is not Operation.BACK_UP:
+        return None
+    if volume.pool is None or task.work.device not in volume.pool.backups:
+        return ConflictError(
+            f"the thin pool for the snapshot of volume {volume.name} could not be created",
+            hint="`vastskyctl events` shows why",
+        )
+    if on is not None and (older := older_head(context, on.head)):
+        return older
+    steps = volume.pool.steps
+    if (
+        any(step.number == task.work.device for step in steps)
+        and not any(step.kind is StepKind.DELETE for step in steps)
+        and not any(plan.base for plan in volume.backups)  # these are deleted first
+        and (error := snapshot_error(context, volume))
+    ):
+        message = f"volume {volume.name} cannot get a snapshot: {error.message}"
+        return NoSpaceError(message, hint=error.hint)
+    return None
+
+
+def _is_interrupted(context: PlanningContext, task: BackupTask, head: NodeId) -> bool:
+    """A run continues while only the head's vastskyd is down, so a task stays with its volume."""
+    report, volume = context.node_status[head].report, own_volume(context, task)
+    if head not in context.records.nodes:
+        return True
+    if task.run is not None and report is not None and report.boot_id != task.boot_id:
+        return True
+    on = None if volume is None else volume.attachment
+    if on is None:
+        return context.is_dead(head) or (volume is not None and task.run is not None)
+    has_moved = task.run is not None and task.run.epoch != on.epoch
+    return has_moved or on.head != head or on.state in _LEAVING
+
+
+def _requeue(context: PlanningContext, task: BackupTask) -> None:
+    if task.runs >= RUNS_MAX:
+        message = f"it was interrupted {task.runs} times, last on {task.head}"
+        fail_task(context, task, UnreachableError(message, hint="`vastskyctl events` shows why"))
+        return
+    release_source(context, task)
+    context.job_timers.pop((task.id, "start"), None)
+    context.records.put(msgspec.structs.replace(task, head=None, run=None))
+
+
+def _start_run(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
+    volume, report, work = own_volume(context, task), context.node_status[head].report, task.work
+    if report is None or (volume is not None and not _has_device(context, task, volume)):
+        if context.job_waited_s(context.records.jobs[task.id], "start") >= START_TIMEOUT_S:
+            status = None if volume is None else volume_status(context, volume)
+            detail = f": {status.message}" if status is not None and status.message else ""
+            error = UnreachableError(
+                f"{head} has not created the volume's devices{detail}",
+                hint="`vastskyctl status` shows the cluster's problems",
+            )
+            fail_task(context, task, error)
+        return
+    if volume is not None and (plan := plan_of(volume, work.target)) is not None:
+        work = msgspec.structs.replace(work, base=plan.base)
+    target = context.records.backup_targets.get(work.target)
+    if target is not None and work.operation is not Operation.OPEN:
+        work = msgspec.structs.replace(work, access=target.access)  # it may have been replaced
+    run = BackupRun(
+        id=f"{task.id}-{context.new_token(4)}",
+        work=work,
+        epoch=0 if volume is None else volume.epoch,
+    )
+    context.records.put(
+        msgspec.structs.replace(task, run=run, boot_id=report.boot_id, runs=task.runs + 1)
+    )
+
+
+def _has_device(context: PlanningContext, task: BackupTask, volume: Volume) -> bool:
+    on, report = volume.attachment, pool_report(context, volume)
+    if on is None or on.state is not AttachmentState.ATTACHED or is_interrupted(context, volume):
+        return False
+    if not context.node_status[on.head].current:
+        return False
+    if task.work.operation is Operation.RESTORE:
+        return True
+    return report is not None and task.work.device in report.snapshots
+
+
+def _record_total(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    if status.total_bytes:
+        job = context.records.jobs[task.id]
+        context.records.put(msgspec.structs.replace(job, total_bytes=status.total_bytes))

@@ -1,0 +1,143 @@
+"""Creates the volumes of restores, and releases or deletes them at the end.
+
+A restore writes through an ordinary attachment, so fencing and the write quorum apply. Until it is
+complete, the volume appears as `creating`, commands refuse it, and its device has another name.
+"""
+
+import msgspec
+
+from vastskyd.manager.rules.attachment import begin_detach, fence_dead_head
+from vastskyd.manager.rules.deletion import drop_volume
+from vastskyd.manager.rules.pools import new_pool
+from vastskyd.manager.state.backups import tasks_of
+from vastskyd.manager.state.capacity import wanted_copies
+from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.new_segments import new_segments, place_new
+from vastskyd.manager.state.pools import older_hosts, with_metadata
+from vastskyd.manager.state.sector_sizes import common_sector_bytes
+from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
+from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.records import (
+    DEFAULT_LAYOUT,
+    HEAD_HAS_VOLUME,
+    AttachmentState,
+    Layout,
+    Severity,
+    Volume,
+    VolumeState,
+)
+from vastskyd.model.errors import ConflictError, ExistsError, FailedError, NoSpaceError
+from vastskyd.model.state.backup_state import FoundBackup
+from vastskyd.model.units import align_up
+
+
+def create_restored_volume(
+    context: PlanningContext, task: BackupTask, backup: FoundBackup, original: BackedUpVolume | None
+) -> None:
+    """Places the new volume, and queues the task again to write it. Raises a VastskyError."""
+    if original is None or task.work.volume is None:
+        raise FailedError("the head has not reported the volume of the backup")
+    name = task.work.volume.name
+    if context.records.volume_named(name) is not None:
+        raise ExistsError(f"there is a volume {name} already", hint="choose another name")
+    copies, layout = wanted_copies(
+        original.size_bytes, task.copies or original.copies or 2, _layout(context, original)
+    )
+    thin = original.thin and not older_hosts(context)
+    policy = placement_policy(context, copies, layout)
+    try:
+        placed, metadata_bytes = place_new(context, original.size_bytes, policy, thin=thin)
+    except NoSpaceError as error:
+        fewer = "" if copies == 1 else f"restore it with fewer than {copies} copies: --copies"
+        hint = "; or ".join(filter(None, (error.hint, fewer)))
+        raise NoSpaceError(error.message, hint=hint) from error
+    volume = Volume(
+        id=task.volume,
+        name=name,
+        size_bytes=align_up(original.size_bytes),
+        copies=copies,
+        layout=layout,
+        state=VolumeState.CREATING,
+        segments=(),
+        created_s=context.wall_s,
+        sector_bytes=common_sector_bytes(context, placed),
+        transport=context.records.the_cluster().transport,
+        pool=new_pool() if thin else None,
+        restoring=True,
+    )
+    segments = with_metadata(new_segments(context, volume, placed), metadata_bytes)
+    context.records.put(msgspec.structs.replace(volume, segments=segments))
+    work = msgspec.structs.replace(
+        task.work,
+        operation=Operation.RESTORE,
+        selector=f"{backup.volume_id}@{backup.label}",
+        volume=msgspec.structs.replace(original, id=volume.id, name=name),
+    )
+    context.records.put(msgspec.structs.replace(task, work=work, head=None, run=None, runs=0))
+
+
+def _layout(context: PlanningContext, original: BackedUpVolume) -> Layout:
+    """Returns the original's layout if it has redundancy and all online hosts support it."""
+    statuses = [context.node_status[node] for node in context.records.nodes]
+    for layout in Layout:
+        is_known = all(status.knows(layout) for status in statuses if status.online)
+        if layout == original.layout and LAYOUTS[layout].redundant and is_known:
+            return layout
+    return DEFAULT_LAYOUT
+
+
+def finish_restores(context: PlanningContext) -> None:
+    """Detaches each restored volume. It is then released if it is complete, or else deleted."""
+    for volume in context.volumes():
+        if not volume.restoring:
+            continue
+        task = next(iter(tasks_of(context, volume.id)), None)
+        if task is not None and not task.outcome:
+            continue
+        if volume.attachment is not None:
+            _detach(context, volume if task else _without_name(context, volume))
+        elif task is None:
+            _delete(context, volume)
+        else:
+            _release(context, volume, task)
+
+
+def _without_name(context: PlanningContext, volume: Volume) -> Volume:
+    """Frees the name of an incomplete volume at once, so that the restore can be repeated."""
+    renamed = msgspec.structs.replace(volume, name=f"incomplete-{volume.id}")
+    if context.records.volume_named(renamed.name) is not None:
+        return volume
+    context.records.put(renamed)
+    return renamed
+
+
+def _detach(context: PlanningContext, volume: Volume) -> None:
+    on = volume.attachment
+    assert on is not None  # noqa: S101 - checked by the caller
+    if on.state in HEAD_HAS_VOLUME and context.is_dead(on.head):
+        fence_dead_head(context, volume)
+    elif on.state is not AttachmentState.DETACHING:
+        begin_detach(context, volume, on)
+
+
+def _delete(context: PlanningContext, volume: Volume) -> None:
+    for job in context.running_jobs(*JobKind, subject=volume.id):
+        context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))
+    drop_volume(context, volume)
+    message = f"volume {volume.name} is deleted, because its restore did not complete"
+    context.event(Severity.INFO, "volume-deleted", volume.id, message)
+
+
+def _release(context: PlanningContext, volume: Volume, task: BackupTask) -> None:
+    context.records.put(msgspec.structs.replace(volume, restoring=False))
+    context.records.delete(task)
+    message = f"volume {volume.name} is {task.outcome}"
+    context.event(Severity.INFO, "volume-restored", volume.id, message)
+    before = 0 if task.work.volume is None else task.work.volume.sector_bytes
+    if before and volume.sector_bytes not in (0, before):
+        message += (
+            f"; it had {before}-byte sectors and now has {volume.sector_bytes}-byte sectors, so"
+            f" read its partitions with `losetup --partscan --sector-size {before}`"
+        )
+    context.end_job(context.records.jobs[task.id], message)

@@ -1,0 +1,66 @@
+"""Calculates when scheduled backups are due, retried and late. A clock that jumps causes at most
+one additional backup, and never suspends a schedule."""
+
+from datetime import UTC, datetime, time, timedelta, tzinfo
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule
+
+HOUR_S = 3600.0
+DAY_S = 24 * HOUR_S
+_RETRY_FIRST_S = 300.0
+_RETRY_MAX_S = 6 * HOUR_S
+
+
+def find_zone(name: str) -> tzinfo | None:
+    """Returns the time zone, which is UTC for an empty name; None if this host does not know it."""
+    try:
+        return UTC if name in ("", "UTC") else ZoneInfo(name)
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        return None
+
+
+def first_time_s(at: time, zone: tzinfo, wall_s: float) -> float:
+    """Returns when it is next this time of day."""
+    today = datetime.combine(datetime.fromtimestamp(wall_s, zone).date(), at, zone)
+    return (today if today.timestamp() > wall_s else today + timedelta(days=1)).timestamp()
+
+
+def next_time_s(schedule: BackupSchedule, wall_s: float) -> float:
+    """Returns the first scheduled time after `wall_s`. Intervals of whole days keep their local
+    time of day when daylight saving time begins or ends."""
+    zone = (None if schedule.every_s % DAY_S else find_zone(schedule.time_zone)) or UTC
+    first = datetime.fromtimestamp(schedule.first_s, zone)
+    if schedule.at and zone is not UTC:  # it may not have existed on the first day
+        first = datetime.combine(first.date(), time.fromisoformat(schedule.at), zone)
+    count = (wall_s - schedule.first_s) // schedule.every_s - 1
+    while (time_s := (first + timedelta(seconds=count * schedule.every_s)).timestamp()) <= wall_s:
+        count += 1
+    return time_s
+
+
+def next_attempt_s(plan: BackupPlan, wall_s: float) -> float:
+    """Returns when the next scheduled backup or retry may start; 0 without a schedule."""
+    if plan.schedule is None:
+        return 0.0
+    if not plan.failures or plan.failed_s > wall_s:
+        return plan.schedule.due_s
+    pause_s = _RETRY_FIRST_S * 2.0 ** min(plan.failures - 1, 10)
+    retry_s = plan.failed_s + min(pause_s, _RETRY_MAX_S)
+    return max(plan.schedule.due_s, min(retry_s, next_time_s(plan.schedule, plan.failed_s)))
+
+
+def is_due(plan: BackupPlan, wall_s: float) -> bool:
+    return plan.schedule is not None and wall_s >= next_attempt_s(plan, wall_s)
+
+
+def is_ahead(plan: BackupPlan, wall_s: float) -> bool:
+    """Returns whether the clock was set back since the next backup was planned."""
+    return plan.schedule is not None and plan.schedule.due_s > next_time_s(plan.schedule, wall_s)
+
+
+def is_late(plan: BackupPlan, wall_s: float) -> bool:
+    if plan.schedule is None:
+        return False
+    grace_s = min(max(plan.schedule.every_s, HOUR_S), 12 * HOUR_S)
+    return wall_s > plan.schedule.due_s + grace_s

@@ -1,0 +1,134 @@
+"""Looks up and records backup plans and tasks."""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from vastskyd.manager.state.clones import has_clones
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.backups import BackupPlan, BackupTarget, BackupTask, Operation, Work
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.records import Role, Volume
+from vastskyd.model.errors import InvalidError, NotFoundError
+from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.state.backup_state import RunStatus
+
+JOB_KINDS = {
+    Operation.OPEN: JobKind.TARGET,
+    Operation.BACK_UP: JobKind.BACKUP,
+    Operation.FIND: JobKind.RESTORE,
+    Operation.VERIFY: JobKind.VERIFY,
+    Operation.REPAIR: JobKind.VERIFY,
+    Operation.DELETE: JobKind.PRUNE,
+    Operation.MAINTAIN: JobKind.PRUNE,
+}
+
+
+def has_readers(volume: Volume) -> bool:
+    """Returns whether clones or a backup need the volume on a head, even if it is detached."""
+    return volume.backup_source is not None or has_clones(volume)
+
+
+def readers_of(volume: Volume) -> str:
+    return "its clones" if has_clones(volume) else "a backup"
+
+
+def plan_of(volume: Volume, target: str) -> BackupPlan | None:
+    return next((plan for plan in volume.backups if plan.target == target), None)
+
+
+def put_plan(context: PlanningContext, volume_id: VolumeId, plan: BackupPlan) -> None:
+    """Stores the plan in its volume. An empty plan is removed."""
+    volume = context.records.volumes[volume_id]
+    plans = [each for each in volume.backups if each.target != plan.target]
+    if plan != BackupPlan(target=plan.target):
+        plans = sorted((*plans, plan), key=lambda each: each.target)
+    context.records.put(msgspec.structs.replace(volume, backups=tuple(plans)))
+
+
+def volumes_with_plans(context: PlanningContext) -> Iterator[Volume]:
+    volumes = (context.records.volumes[each] for each in sorted(context.records.indexes.scheduled))
+    return (volume for volume in volumes if volume.backups)
+
+
+def tasks_of(context: PlanningContext, volume: VolumeId) -> list[BackupTask]:
+    return [task for task in context.records.backup_tasks.values() if task.volume == volume]
+
+
+def backup_in_progress(
+    context: PlanningContext, volume: VolumeId, target: str
+) -> BackupTask | None:
+    tasks = (task for task in tasks_of(context, volume) if task.work.target == target)
+    return next((task for task in tasks if task.work.operation is Operation.BACK_UP), None)
+
+
+def start_task(
+    context: PlanningContext,
+    work: Work,
+    about: str,
+    volume: VolumeId | None = None,
+    wanted_head: NodeId | None = None,
+    copies: int = 0,
+) -> Job:
+    """Starts a job, and queues its work."""
+    subject = volume or context.records.the_cluster().id
+    job = context.start_job(JOB_KINDS[work.operation], subject, about)
+    task = BackupTask(
+        id=job.id,
+        number=max((each.number for each in context.records.backup_tasks.values()), default=0) + 1,
+        work=work,
+        volume=volume or VolumeId(""),
+        wanted_head=wanted_head,
+        copies=copies,
+    )
+    context.records.put(task)
+    return job
+
+
+def run_status(context: PlanningContext, task: BackupTask) -> RunStatus | None:
+    """Returns what the task's head reports of its current run."""
+    report = None if task.head is None else context.node_status[task.head].report
+    if report is None or task.run is None:
+        return None
+    return next((each for each in report.backups.runs if each.id == task.run.id), None)
+
+
+def knows_backups(context: PlanningContext, node: NodeId) -> bool:
+    """Returns whether the node has reported that its release supports backups."""
+    report = context.node_status[node].report
+    return report is not None and report.knows_backups
+
+
+def usable_heads(context: PlanningContext, target: str) -> list[NodeId]:
+    """Returns the heads that can work on the target now. If it is a folder, which other heads may
+    lack, and the head that opened it is usable, that is the only one."""
+    heads = [
+        node.id
+        for node in context.records.nodes.values()
+        if Role.HEAD in node.roles
+        and node.maintenance is None
+        and context.node_status[node.id].online
+        and context.node_status[node.id].fresh
+        and knows_backups(context, node.id)
+    ]
+    known = context.records.backup_targets.get(target)
+    if known is not None and known.access.url.startswith("/") and known.head in heads:
+        return [known.head]
+    return sorted(heads)
+
+
+def find_target(context: PlanningContext, name: str) -> BackupTarget:
+    """Returns the target with this name, or for an empty name the cluster's only target."""
+    targets = context.records.backup_targets
+    if not targets:
+        raise NotFoundError(
+            "the cluster has no backup target",
+            hint="add one: `vastskyctl backup target add NAME URL`",
+        )
+    known = f"the targets are {', '.join(sorted(targets))}"
+    if not name and len(targets) > 1:
+        raise InvalidError("there are several backup targets, so one must be named", hint=known)
+    target = targets.get(name or min(targets))
+    if target is None:
+        raise NotFoundError(f"there is no backup target {name[:100]}", hint=known)
+    return target

@@ -1,0 +1,131 @@
+"""Defines the requests about backup targets, backups and their schedules."""
+
+from vastskyd.model.api.requests.base import ChangeRequest, Paged
+from vastskyd.model.record import Duration
+
+
+class AddBackupTarget(ChangeRequest):
+    """Adds a backup target. The job creates its catalog, or opens the existing one."""
+
+    name: str
+    """The target's name in this cluster."""
+    url: str
+    """An existing folder, `s3:https://HOST/BUCKET[/PATH]`, `sftp:USER@HOST:/PATH` or
+    `rest:https://HOST/PATH`. A folder must be mounted at the same path on every head that runs a
+    backup."""
+    password: str
+    """The password that encrypts the backups. No restore is possible without it."""
+    s3_access_key: str = ""
+    """The access key id for S3."""
+    s3_secret_key: str = ""
+    """The secret access key for S3."""
+    s3_region: str = ""
+    """The region of the S3 bucket."""
+    rest_user: str = ""
+    """The user name for a REST server."""
+    rest_password: str = ""
+    """The password for a REST server."""
+    ssh_key: str = ""
+    """The private key for SFTP. API: The contents of the key file."""
+    ssh_known_hosts: str = ""
+    """The SFTP server's public keys. API: The contents of a known_hosts file."""
+    ca_certificate: str = ""
+    """The certificate of the CA that signed the server's certificate. API: In PEM format."""
+    head: str = ""
+    """The head that opens the target. For a folder, it is also preferred for restores and detached
+    volumes. API: Empty for the caller's host if it is a head, or else any head."""
+    replace: bool = False
+    """Replace the URL and credentials of an existing target, once the new ones work."""
+
+
+class RemoveBackupTarget(ChangeRequest):
+    """Removes a target from the cluster. The backups on it are not deleted."""
+
+    name: str
+    """The target's name."""
+    force: bool = False
+    """Also remove the schedules that use the target."""
+
+
+class ListBackupTargets(Paged):
+    """Lists the backup targets."""
+
+
+class CreateBackup(ChangeRequest):
+    """Backs up a volume, which may be in use or detached."""
+
+    volume: str
+    target: str = ""
+    """The target's name. API: Empty for the volume's or the cluster's only target."""
+
+
+class SetBackupSchedule(ChangeRequest):
+    """Sets a volume's backup schedule for one target. Retention applies only to scheduled backups,
+    and keeps all of them if no `keep` option is set."""
+
+    volume: str
+    every_s: Duration
+    """The interval between backups, from 5 minutes to a year; 0 turns the schedule off, clears the
+    last result and frees the base snapshot. API: In seconds."""
+    target: str = ""
+    """The target's name. API: Empty for the volume's or the cluster's only target."""
+    at: str = ""
+    """The time of day of the first backup, as HH:MM. Without it, the first backup starts now."""
+    time_zone: str = ""
+    """The time zone of `at`, such as `Europe/Berlin`. API: Empty for UTC."""
+    keep_last: int = 0
+    """Keep this many of the latest backups."""
+    keep_hourly: int = 0
+    """Keep the last backup of this many hours."""
+    keep_daily: int = 0
+    """Keep the last backup of this many days."""
+    keep_weekly: int = 0
+    """Keep the last backup of this many weeks."""
+    keep_monthly: int = 0
+    """Keep the last backup of this many months."""
+    keep_yearly: int = 0
+    """Keep the last backup of this many years."""
+
+
+class ListBackups(Paged):
+    """Lists the complete backups on a target, including those of other clusters."""
+
+    target: str = ""
+    """The target's name. API: Empty for the cluster's only target."""
+    volume: str = ""
+    """List only the backups of volumes with this name or id."""
+
+
+class VerifyBackups(ChangeRequest):
+    """Reads all backups of a volume from a target, and checks them."""
+
+    volume: str
+    """The volume's name or id. The volume need not exist any more."""
+    target: str = ""
+    """The target's name. API: Empty for the volume's or the cluster's only target."""
+    repair: bool = False
+    """Remove damaged data from the target, so that the next backup stores it again."""
+
+
+class RestoreBackup(ChangeRequest):
+    """Restores a backup to a new volume, which cannot be used until the job has completed."""
+
+    backup: str
+    """The backup, as VOLUME@TIME; VOLUME alone selects its latest backup."""
+    name: str
+    """The new volume's name."""
+    target: str = ""
+    """The target's name. API: Empty for the cluster's only target."""
+    copies: int = 0
+    """The new volume's number of copies (replicas). API: 0 for the same as the original."""
+    head: str = ""
+    """The head that writes the volume. API: Empty for any."""
+
+
+class DeleteBackup(ChangeRequest):
+    """Deletes one backup from a target, and frees the space that no other backup shares."""
+
+    backup: str
+    """The backup, as VOLUME@TIME."""
+    target: str = ""
+    """The target's name. API: Empty for the cluster's only target."""

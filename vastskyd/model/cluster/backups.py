@@ -1,0 +1,191 @@
+"""Defines the manager's records of backup targets, schedules and the work of backup jobs."""
+
+import re
+from enum import StrEnum
+from typing import Final
+
+from vastskyd.model.backup_access import BackupAccess
+from vastskyd.model.errors import InvalidError
+from vastskyd.model.ids import JobId, NodeId, VolumeId
+from vastskyd.model.record import Duration, PointInTime, SparseRecord
+
+SNAPSHOT_PREFIX: Final = ".backup-"
+"""With its thin device id, the name of the snapshot that a head backs up. No user can choose it."""
+
+RESTORE_PREFIX: Final = ".restore-"
+"""With the volume's id, the name of its device during a restore. udev does not probe it."""
+
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+
+
+def target_name(text: str) -> str:
+    if not _NAME.fullmatch(text):
+        raise InvalidError(
+            f"{text[:100]!r} is not a name for a backup target",
+            hint="use 1 to 64 letters (a to z), digits, dots, underscores and hyphens; begin with"
+            " a letter or a digit",
+        )
+    return text
+
+
+def backup_selector(text: str, *, label: bool | None = None) -> str:
+    """Validates VOLUME or VOLUME@TIME. `label` requires or forbids the part after the @.
+
+    >>> backup_selector("data@20261225-020000", label=True)
+    'data@20261225-020000'
+    """
+    parts = text.split("@", 1)
+    if not all(map(_NAME.fullmatch, parts)) or label not in (None, len(parts) == 2):
+        what = "the name or id of a volume" if label is False else "the name of a backup"
+        raise InvalidError(
+            f"{text[:140]!r} is not {what}",
+            hint="`vastskyctl backup list` shows the backups as VOLUME@TIME",
+        )
+    return text
+
+
+class BackupTarget(SparseRecord):
+    """A place for backups. It is recorded only after a head has opened its catalog."""
+
+    name: str
+    access: BackupAccess
+    head: NodeId
+    """The head that opened it."""
+    created_s: PointInTime
+
+
+class Keep(SparseRecord):
+    """How many scheduled backups are kept. If all members are 0, all backups are."""
+
+    last: int = 0
+    hourly: int = 0
+    daily: int = 0
+    weekly: int = 0
+    monthly: int = 0
+    yearly: int = 0
+
+
+class BackupSchedule(SparseRecord):
+    """Backups are due at `first_s` plus multiples of `every_s`, counted in local time."""
+
+    every_s: Duration
+    first_s: PointInTime
+    due_s: PointInTime
+    """The earliest scheduled time that has no backup yet."""
+    at: str = ""
+    time_zone: str = ""
+    keep: Keep = Keep()
+
+
+class BackupPlan(SparseRecord):
+    """The schedule and the last results of a volume's backups to one target."""
+
+    target: str
+    schedule: BackupSchedule | None = None
+    base: int = 0
+    """The thin device with the contents of the last backup; 0 if there is none."""
+    last_backup: str = ""
+    last_success_s: PointInTime = 0.0
+    added_bytes: int = 0
+    failures: int = 0
+    """Since the last complete backup. `failed_s` and `error` describe the last one."""
+    failed_s: PointInTime = 0.0
+    error: str = ""
+    maintained_s: PointInTime = 0.0
+    """When the last weekly prune started, or else the time of the first backup."""
+    checks: int = 0
+    """The number of completed partial checks, which selects the next part."""
+    verified_s: PointInTime = 0.0
+    damage: str = ""
+
+
+class BackupSource(SparseRecord):
+    """The thin device that a head is to read for a backup. A detached volume is attached for it."""
+
+    device: int
+    size_bytes: int
+    head: NodeId
+
+
+class Operation(StrEnum):
+    """What a head does on a target."""
+
+    OPEN = "open"  # creates the catalog, or opens it
+    LIST = "list"
+    BACK_UP = "back-up"
+    FIND = "find"  # the first step of a restore: reads the volume's size and settings
+    RESTORE = "restore"
+    VERIFY = "verify"
+    REPAIR = "repair"
+    DELETE = "delete"
+    MAINTAIN = "maintain"  # prunes, and verifies a part of the data
+
+
+class BackedUpVolume(SparseRecord):
+    """What a backup records of its volume. Values that are read from a target are not trusted."""
+
+    id: VolumeId
+    name: str
+    size_bytes: int
+    sector_bytes: int = 0
+    copies: int = 0
+    layout: str = ""
+    thin: bool = False
+
+
+class Work(SparseRecord):
+    """An operation and its arguments. Repeating it after an interruption is harmless."""
+
+    operation: Operation
+    target: str
+    access: BackupAccess
+    selector: str = ""
+    """The backup as VOLUME@LABEL, or the volume. VOLUME is a name or an id."""
+    volume: BackedUpVolume | None = None
+    """The volume that is backed up, or that a restore writes."""
+    device: int = 0
+    """The thin device to back up. `base` is that of the previous backup, or 0."""
+    base: int = 0
+    label: str = ""
+    made_s: PointInTime = 0.0
+    keep: Keep | None = None
+    """The retention of a scheduled backup; None for a manual one."""
+    part: int = 1
+    """A check reads this part of `parts`."""
+    parts: int = 1
+    after: str = ""
+    """The page token of a listing, and the page's size."""
+    limit: int = 0
+
+
+class BackupRun(SparseRecord):
+    """Work that a head is to run once. Each attempt of a job has a new id."""
+
+    id: str
+    work: Work
+    epoch: int = 0
+    """The attachment whose devices it uses."""
+
+
+class BackupTask(SparseRecord):
+    """The state of a running job that works on a target. It is deleted when the job ends."""
+
+    id: JobId
+    number: int
+    """Tasks get a head in this order."""
+    work: Work
+    volume: VolumeId = VolumeId("")
+    """The cluster's volume that it concerns, if any."""
+    wanted_head: NodeId | None = None
+    """The only head that may run it."""
+    head: NodeId | None = None
+    """None while it is queued."""
+    run: BackupRun | None = None
+    """None until the head has the devices that it needs."""
+    boot_id: str = ""
+    """The head's boot id at the start of the run."""
+    runs: int = 0
+    copies: int = 0
+    """The number of copies requested for a restored volume."""
+    outcome: str = ""
+    """The message of a restore that has written all data, while its volume is being detached."""

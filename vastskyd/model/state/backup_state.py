@@ -1,0 +1,71 @@
+"""Defines the backup work in a head's desired state, and what the head reports of it."""
+
+from typing import Final
+
+from vastskyd.model.cluster.backups import BackedUpVolume, BackupRun, Work
+from vastskyd.model.record import PointInTime, SparseRecord
+
+# The files by which vastskyd and the program of a run communicate, in JSON.
+ACCESS_FILE: Final = "access"
+INPUT_FILE: Final = "input"
+STATUS_FILE: Final = "status"
+
+
+class BackupsDesiredState(SparseRecord):
+    """The runs of a head. It stops all others, and forgets their results."""
+
+    runs: tuple[BackupRun, ...] = ()
+
+
+class RunInput(SparseRecord):
+    """What a head passes to the program of a run. Ranges are offsets and lengths in bytes."""
+
+    work: Work
+    mapped: tuple[tuple[int, int], ...] = ()
+    """Where the snapshot has data."""
+    changed: tuple[tuple[int, int], ...] = ()
+    """Where it differs from the base."""
+
+
+class FoundBackup(SparseRecord):
+    """A complete backup on a target."""
+
+    id: str
+    volume_id: str
+    volume: str
+    label: str
+    size_bytes: int
+    data_bytes: int
+    added_bytes: int
+    made_s: PointInTime
+    scheduled: bool
+
+    @property
+    def name(self) -> str:
+        return f"{self.volume}@{self.label}"
+
+
+class RunStatus(SparseRecord):
+    """The progress or the result of a run."""
+
+    id: str
+    ended: bool = False
+    done_bytes: int = 0
+    total_bytes: int = 0
+    message: str = ""
+    """The current activity, a remark about the result, or the error."""
+    error_code: str = ""
+    """Empty unless the run has failed."""
+    hint: str = ""
+    backups: tuple[FoundBackup, ...] = ()
+    """The backups that were listed, or the one that was created, found or deleted."""
+    next: str = ""
+    """The token of a listing's next page."""
+    volume: BackedUpVolume | None = None
+    """The volume of the backup that was found."""
+
+
+class BackupsReportedState(SparseRecord):
+    """The runs of the desired state that a head has started."""
+
+    runs: tuple[RunStatus, ...] = ()

@@ -1,0 +1,286 @@
+"""Simulates backup targets and the units that work on them. Targets belong to the world, so they
+outlive hosts and clusters. A backup holds the numbers of the grains that are not zero."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+import msgspec
+
+from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, Work
+from vastskyd.model.device_names import SnapshotDeviceName, VolumeDeviceName
+from vastskyd.model.errors import (
+    DamagedError,
+    DeniedError,
+    DeviceError,
+    NotFoundError,
+    VastskyError,
+)
+from vastskyd.model.state.backup_state import FoundBackup, RunInput, RunStatus
+from vastskyd.model.units import GRAIN_BYTES
+from vastskyd.simulator.faults import Door
+from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op
+from vastskyd.simulator.kernel.dm import DmBlock
+
+_LABEL = "opened by vastskyd --backup-job (pid 4712)"
+_OPEN_S = 0.3
+_STOP_S = 0.5
+_PERIODS_S = {
+    "hourly": 3600, "daily": 86400, "weekly": 604800, "monthly": 2629800, "yearly": 31557600,
+}  # fmt: skip
+
+
+@dataclass
+class StoredBackup:
+    found: FoundBackup
+    volume: BackedUpVolume
+    device: int
+    grains: dict[int, int]
+    read_grains: int
+
+
+@dataclass
+class FakeTarget:
+    """Every operation fails with `error`. Only `hosts` reach the target, if any are named.
+    `damaged` holds volume ids, and `log` the operations that have completed."""
+
+    password: str
+    backups: list[StoredBackup] = field(default_factory=list)
+    error: VastskyError | None = None
+    hosts: tuple[str, ...] = ()
+    damaged: set[str] = field(default_factory=set)
+    grain_s: float = 0.01
+    log: list[Work] = field(default_factory=list)
+
+
+class FakeRun:
+    """The process of a run, which ends with the host's power."""
+
+    def __init__(
+        self, run: str, given: RunInput, kernel: KernelState, targets: dict[str, FakeTarget]
+    ) -> None:
+        self.status = RunStatus(id=run)
+        self.work = given.work
+        self._given = given
+        self._kernel = kernel
+        self._targets = targets
+        self.task = kernel.spawn(self._run())
+
+    def kill(self) -> None:
+        self.task.cancel()
+        self._fail(DeviceError("the backup program ended without a result (signal KILL)"))
+
+    def _set(self, **members: object) -> None:
+        self.status = msgspec.structs.replace(self.status, **members)
+
+    def _fail(self, error: VastskyError) -> None:
+        self._set(ended=True, error_code=error.code, message=error.message, hint=error.hint)
+
+    async def _run(self) -> None:
+        try:
+            await asyncio.sleep(_OPEN_S)
+            await self._perform(self._open())
+        except IoError as error:
+            self._fail(DeviceError(f"I/O error: {error}"))
+        except VastskyError as error:
+            self._fail(error)
+        else:
+            self._set(ended=True)
+
+    def _open(self) -> FakeTarget:
+        access = self.work.access
+        if self.work.operation is Operation.OPEN:
+            is_new = access.url not in self._targets
+            self._set(message="created a new catalog" if is_new else "opened the existing catalog")
+            self._targets.setdefault(access.url, FakeTarget(access.password))
+        target = self._targets.get(access.url)
+        if target is None or (target.hosts and self._kernel.host not in target.hosts):
+            raise NotFoundError(f"{access.url} has no catalog", hint="mount its file system")
+        if target.error is not None:
+            raise target.error.with_traceback(None)
+        if target.password != access.password:
+            raise DeniedError(f"the password of {access.url} is wrong")
+        return target
+
+    async def _perform(self, target: FakeTarget) -> None:
+        match self.work.operation:
+            case Operation.BACK_UP:
+                await self._back_up(target)
+            case Operation.RESTORE:
+                await self._restore(target, self._find(target))
+            case Operation.FIND:
+                self._set(volume=self._find(target).volume)
+            case Operation.DELETE:
+                target.backups.remove(self._find(target))
+            case Operation.LIST:
+                self._list(target)
+            case Operation.VERIFY | Operation.MAINTAIN | Operation.REPAIR:
+                await self._verify(target)
+        target.log.append(self.work)
+
+    def _selected(self, target: FakeTarget) -> list[StoredBackup]:
+        text, _, label = self.work.selector.partition("@")
+        is_listing = self.work.operation is Operation.LIST
+        known = self.work.volume.id if is_listing and self.work.volume else ""
+        return [
+            each
+            for each in target.backups
+            if (text in ("", each.volume.id, each.volume.name) or each.volume.id == known)
+            and label in ("", each.found.label)
+        ]
+
+    def _find(self, target: FakeTarget) -> StoredBackup:
+        for backup in self._selected(target)[-1:]:
+            self._set(backups=(backup.found,))
+            return backup
+        raise NotFoundError(f"{self.work.access.url} has no backup {self.work.selector!r}")
+
+    def _list(self, target: FakeTarget) -> None:
+        keys = {
+            f"{b.volume.name} {b.volume.id} {b.device:010}": b.found for b in self._selected(target)
+        }
+        later = sorted(key for key in keys if key > self.work.after)
+        page = later[: self.work.limit]
+        self._set(backups=tuple(keys[key] for key in page), next=page[-1] if page != later else "")
+
+    async def _verify(self, target: FakeTarget) -> None:
+        volume = self._find(target).volume.id
+        grains = {item for each in self._selected(target) for item in each.grains.items()}
+        await asyncio.sleep(len(grains) * target.grain_s)
+        if self.work.operation is Operation.REPAIR:
+            target.damaged.discard(volume)
+        elif volume in target.damaged:
+            raise DamagedError(f"a pack file of volume {volume} is damaged")
+
+    @contextmanager
+    def _device(self) -> Iterator[Block]:
+        for block in self._kernel.blocks.values():
+            if isinstance(block, DmBlock) and self._is_mine(block.uuid):
+                block.open(_LABEL)
+                block.programs[_LABEL] = self.kill
+                try:
+                    yield block
+                finally:
+                    block.programs.pop(_LABEL, None)
+                    block.close(_LABEL)
+                return
+        raise DeviceError("udev has not created the device")
+
+    def _is_mine(self, uuid: str) -> bool:
+        volume = None if self.work.volume is None else self.work.volume.id
+        if self.work.operation is Operation.RESTORE:
+            return (name := VolumeDeviceName.parse(uuid)) is not None and name.volume == volume
+        found = SnapshotDeviceName.parse(uuid)
+        return found is not None and (found.volume, found.device) == (volume, self.work.device)
+
+    async def _io(self, block: Block, bio: Bio) -> int:
+        """Like the kernel, completes I/O that is in flight before the process can end."""
+        block.open(_LABEL)
+        task = self._kernel.spawn(block.submit(bio))
+        task.add_done_callback(lambda _: block.users.remove(_LABEL))
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())
+        value = await asyncio.shield(task)
+        return value if isinstance(value, int) else 0
+
+    async def _back_up(self, target: FakeTarget) -> None:
+        work, volume = self.work, self.work.volume
+        assert volume is not None
+        own = {each.device: each for each in target.backups if each.volume.id == volume.id}
+        if work.device not in own:
+            own[work.device] = await self._read(target, volume, own.get(work.base))
+            target.backups.append(own[work.device])
+        self._set(backups=(own[work.device].found,), message="")
+        for each in _expired(list(own.values()), work.keep or Keep()):
+            target.backups.remove(each)
+
+    async def _read(
+        self, target: FakeTarget, volume: BackedUpVolume, parent: StoredBackup | None
+    ) -> StoredBackup:
+        work, given = self.work, self._given
+        grains, read = {} if parent is None else dict(parent.grains), 0
+        ranges = given.mapped if parent is None else given.changed
+        total_bytes = sum(length for _, length in ranges)
+        self._set(total_bytes=total_bytes, message=f"copying to {work.target}")
+        with self._device() as block:
+            for offset, length in ranges:
+                grain = offset // GRAIN_BYTES
+                end = min(offset + length, volume.size_bytes) // GRAIN_BYTES
+                grains = {at: value for at, value in grains.items() if not grain <= at < end}
+                while grain < end:
+                    count = await self._io(block, Bio(Op.HOLE, grain, end - grain))
+                    if not count and (value := await self._io(block, Bio(Op.READ, grain))):
+                        grains[grain], read = value, read + 1
+                        await asyncio.sleep(target.grain_s)
+                        self._open()
+                    grain += count or 1
+                    self._set(done_bytes=self.status.done_bytes + (count or 1) * GRAIN_BYTES)
+        found = FoundBackup(
+            id=f"{volume.id}{work.device:040x}",
+            volume_id=volume.id,
+            volume=volume.name,
+            label=work.label,
+            size_bytes=volume.size_bytes,
+            data_bytes=len(grains) * GRAIN_BYTES,
+            added_bytes=read * GRAIN_BYTES,
+            made_s=work.made_s,
+            scheduled=work.keep is not None,
+        )
+        return StoredBackup(found, volume, work.device, grains, read)
+
+    async def _restore(self, target: FakeTarget, backup: StoredBackup) -> None:
+        self._set(total_bytes=backup.found.data_bytes, message=f"copying from {self.work.target}")
+        with self._device() as block:
+            for grain, value in sorted(backup.grains.items()):
+                await asyncio.sleep(target.grain_s)
+                if backup.volume.id in self._open().damaged:
+                    raise DamagedError(f"a pack file of backup {backup.found.name} is damaged")
+                await self._io(block, Bio(Op.WRITE, grain, value))
+                self._set(done_bytes=self.status.done_bytes + GRAIN_BYTES)
+            await self._io(block, Bio(Op.FLUSH, 0))
+
+
+def _expired(backups: list[StoredBackup], keep: Keep) -> list[StoredBackup]:
+    """Applies the retention, with periods of equal length in place of calendar periods."""
+    scheduled = sorted((b for b in backups if b.found.scheduled), key=lambda b: -b.device)
+    kept = {each.device for each in scheduled[: max(1, keep.last)]}
+    for name, period_s in _PERIODS_S.items():
+        latest: dict[float, int] = {}
+        for each in scheduled:
+            latest.setdefault(each.found.made_s // period_s, each.device)
+        kept.update(list(latest.values())[: getattr(keep, name)])
+    return [] if keep == Keep() else [each for each in scheduled if each.device not in kept]
+
+
+class FakeBackupRunner:
+    """Implements ports.BackupRunner for one daemon. `runs` belong to the host's current boot."""
+
+    def __init__(
+        self,
+        runs: dict[str, FakeRun],
+        kernel: KernelState,
+        targets: dict[str, FakeTarget],
+        door: Door,
+    ) -> None:
+        self._runs = runs
+        self._kernel = kernel
+        self._targets = targets
+        self._door = door
+
+    async def statuses(self) -> tuple[RunStatus, ...]:
+        self._door.check()
+        return tuple(run.status for run in self._runs.values())
+
+    async def start(self, run: str, given: RunInput) -> None:
+        async with self._door.step("backups.start"):
+            await self._kernel.latency()
+            if run not in self._runs:
+                self._runs[run] = FakeRun(run, given, self._kernel, self._targets)
+
+    async def remove(self, run: str) -> None:
+        async with self._door.step("backups.remove"):
+            if (found := self._runs.get(run)) is not None and not found.task.done():
+                await asyncio.sleep(_STOP_S)
+                found.task.cancel()
+                await asyncio.wait((found.task,))
+            self._runs.pop(run, None)
