@@ -109,8 +109,9 @@ mount_reload() {
 set_synchronous() {
     local present=async
     [[ ,$(findmnt --noheadings --output OPTIONS --mountpoint "$MOUNT"), != *,sync,* ]] || present=sync
-    [[ ,$MOUNT_OPTIONS, == *,$present,* ]] ||
-        must "change the mount options" mount -o "remount,$MOUNT_OPTIONS" "$MOUNT"
+    # fsconfig(2) refuses dirsync in a remount. Without the device, mount(8) would add it again.
+    [[ ,$MOUNT_OPTIONS, == *,$present,* ]] || must "change the mount options" \
+        mount -o "remount,${MOUNT_OPTIONS/,dirsync/}" "$DEVICE" "$MOUNT"
 }
 
 grow_file_system() {
