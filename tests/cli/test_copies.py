@@ -8,9 +8,11 @@ import msgspec
 import pytest
 
 from tests.cli.conftest import Run, runner
+from tests.cli.test_serve import service_view
 from tests.dbus.fake_cluster import CHANGES, SNAPSHOTS, VOLUMES, FakeCluster
 from vastskyd.cli.main import main
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.units import KIB, MIB
 from vastskyd.stream.format import StreamReader
@@ -155,7 +157,9 @@ def test_refused_imports(run: Run, cluster: FakeCluster, device: Device) -> None
     copied = msgspec.structs.replace(RESTORED, snapshots=(MONDAY,))
     away = msgspec.structs.replace(RESTORED, head="h2")
     detached = msgspec.structs.replace(RESTORED, head="")
+    served = msgspec.structs.replace(RESTORED, service=service_view(ServiceState.SERVING))
     cases = (
+        (served, full, 4, "`vastskyctl volume serve restored --stop`"),
         (RESTORED, full, 2, "use --yes"),
         (RESTORED, more, 4, "import data@monday first"),
         (small, full, 4, "`vastskyctl volume grow restored 4M`"),

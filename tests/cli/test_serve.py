@@ -46,12 +46,16 @@ def test_conflicting_options_are_refused(run: Run, cluster: FakeCluster, words: 
     assert not cluster.wanted
 
 
-def serving(cluster: FakeCluster, state: ServiceState, problem: str = "") -> views.ServiceView:
-    service = views.ServiceView(
+def service_view(state: ServiceState, problem: str = "") -> views.ServiceView:
+    return views.ServiceView(
         kind=ServiceKind.MOUNT, state=state, address="192.0.2.11/24", gateway="",
         mount_point="/srv/vastsky/data", owner="db", units=("db.service",), clients=2,
         problem=problem,
     )  # fmt: skip
+
+
+def serving(cluster: FakeCluster, state: ServiceState, problem: str = "") -> views.ServiceView:
+    service = service_view(state, problem)
     cluster.volumes = (replace(VOLUMES[0], service=service),)
     return service
 

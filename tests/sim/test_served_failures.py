@@ -25,7 +25,9 @@ from tests.tiers import long_except
 from vastskyd.head.shutdown import AT_MOST_S, GENTLY_S, HeadShutdown
 from vastskyd.head.volume_services import POLL_S, RETRY_MAX_S
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import NodeId
+from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.kernel.blocks import Bio, IoError, Op
 
@@ -287,3 +289,25 @@ def test_a_volume_that_was_only_disconnected_is_served_again() -> None:
         assert steps_on(cluster, "n2") is not cut
 
     simulate(body, hosts)
+
+
+@pytest.mark.parametrize("layout", long_except(list(Layout), Layout.LINEAR))
+def test_an_unmount_gets_the_legs_that_it_waits_for(layout: Layout) -> None:
+    async def body(cluster: SimCluster) -> None:
+        copies = 1 if layout is Layout.LINEAR else 2
+        request = requests.CreateVolume(name="v", size_bytes=16 * MIB, copies=copies, layout=layout)
+        await cluster.do(request)
+        await serve(cluster)
+        await cluster.attach(head="h2")
+        await until_state(cluster, "serving")
+        pairs = [(store, network) for store in ("s1", "s2", "s3") for network in range(2)]
+        for store, network in pairs:
+            cluster.world.network.cut_data("h2", store, network)
+        detach = await cluster.start_job(requests.DetachVolume(volume="v"))
+        await asyncio.sleep(30)
+        assert served_on(cluster, "h2")
+        assert (await service(cluster)).state == "stopped"
+        cluster.world.heal()
+        assert (await cluster.job(detach)).state == "done"
+
+    simulate(body, lambda: SimCluster(1))

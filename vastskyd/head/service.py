@@ -309,7 +309,12 @@ class HeadRole:
             users = self._users.get(spec.id, ())
             awaited = self._waits.awaited(spec, observed, connecting, now_s, timeout_s)
             plan_spec = self._plan[spec.id] = known.get(spec.id) or Memo(plan_volume)
-            plan = plan_spec(spec, observed, failures, users, awaited=awaited)
+            if not spec.attached and self._server.is_unmounting(spec.id):
+                # The unmount writes to the volume, and may need a leg or space in its pool.
+                attached = msgspec.structs.replace(spec, attached=True)
+                plan = plan_spec(attached, observed, failures, (), awaited=awaited).detaching()
+            else:
+                plan = plan_spec(spec, observed, failures, users, awaited=awaited)
             if not any(isinstance(action, UnmapSnapshot) for action in plan.actions):
                 self._snapshot_users.pop(spec.id, None)
             gone = not spec.attached and spec.id not in observed.volume_ids()

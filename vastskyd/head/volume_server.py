@@ -159,6 +159,13 @@ class VolumeServer:
         services = self._services.get(volume)
         return self._is_listing or (services is not None and not services.finished)
 
+    def is_unmounting(self, volume: VolumeId) -> bool:
+        """Returns whether a volume that should be detached is mounted only for its own services."""
+        services = self._services.get(volume)
+        if services is None or services.finished:
+            return False
+        return services.is_mount and not services.is_busy
+
     def releases_versions(self, volume: VolumeId) -> bool:
         """Returns whether a snapshot's device may be about to be unmounted."""
         services = self._services.get(volume)

@@ -98,7 +98,7 @@ class VolumeServices:
         is_current = self._applied_digest == self._goal.settings
         return ServiceReport(
             mounted=self._status.mounted,
-            ready=self._status.ready and is_current and not self._withdrawn,
+            ready=self._status.ready and is_current,
             settings=self._goal.settings,
             withdrawn=self._withdrawn,
             clients=self._clients,
@@ -175,6 +175,7 @@ class VolumeServices:
         if goal.withdrawn:
             await self._withdraw()
             return
+        self._withdrawn = False
         if not self._is_known:
             await self._find_present()
         taken = sorted(claims(wanted) & self._claimed(self._volume))
@@ -209,7 +210,6 @@ class VolumeServices:
         self._is_known, self._applied = False, None
         self._versions |= _version_devices(wanted)
         self.claims |= claims(wanted)
-        self._withdrawn = False
         self._publish()
         try:
             await self._target.serve(wanted)
@@ -226,7 +226,7 @@ class VolumeServices:
     async def _withdraw(self) -> None:
         if self._withdrawn:
             return
-        self._applied = None
+        self._applied, self._applied_digest = None, ""
         await self._target.withdraw_address(self._volume)
         self._withdrawn = True
         log.warning("volume %s: writes wait for a quorum; its address is withdrawn", self._volume)
@@ -244,7 +244,6 @@ class VolumeServices:
         self._present = self._applied = None
         self.claims = self._versions = frozenset()
         self._status, self._clients, self._poll_problem = ServiceStatus(), 0, ""
-        self._withdrawn = False
 
     async def _poll(self) -> None:
         if self._is_known and self._present is None:

@@ -64,6 +64,13 @@ class Plan(msgspec.Struct, frozen=True):
         pool = msgspec.structs.replace(self.status.pool, users=users)
         return Plan(self.actions, msgspec.structs.replace(self.status, pool=pool))
 
+    def detaching(self) -> "Plan":
+        """Returns the plan with a status that says that the volume is being detached."""
+        if self.status is None:
+            return self
+        status = msgspec.structs.replace(self.status, condition=VolumeCondition.DETACHING)
+        return Plan(self.actions, status)
+
     def assembling(self, message: str) -> "Plan":
         """Returns the plan with a status that says that the volume is not ready yet."""
         if self.status is None or self.status.condition is not VolumeCondition.ACTIVE:

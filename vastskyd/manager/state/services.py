@@ -2,7 +2,7 @@
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
-from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.state.reported_state import ServiceReport
 
@@ -17,7 +17,7 @@ def service_report(context: PlanningContext, volume: Volume) -> ServiceReport | 
 
 def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
     attachment = volume.user_attachment()
-    if volume.serving is None or attachment is None:
+    if volume.serving is None or attachment is None or _is_leaving(attachment):
         return ServiceState.STOPPED
     head = context.node_status[attachment.head]
     if not head.online or not head.knows_mounts:
@@ -31,6 +31,10 @@ def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
         return ServiceState.FAILED
     is_creating = volume.serving.mount is not None and volume.serving.mount.create
     return ServiceState.SERVING if report.ready and not is_creating else ServiceState.STARTING
+
+
+def _is_leaving(attachment: Attachment) -> bool:
+    return attachment.state is AttachmentState.DETACHING and attachment.then is None
 
 
 def mount_problem(context: PlanningContext, volume: Volume) -> str:
