@@ -1,0 +1,116 @@
+"""The program of a backup job's unit with real restic, on files in place of devices."""
+
+import random
+import subprocess
+import sys
+from pathlib import Path
+from threading import Event
+
+import msgspec
+import pytest
+
+from tests.backups.volume import Volume
+from vastskyd.backups import job
+from vastskyd.model.backup_access import BackupAccess
+from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, Work
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.backup_state import RunInput, RunStatus
+from vastskyd.model.units import MIB
+
+pytestmark = pytest.mark.long
+
+SIZE_BYTES = 12 * MIB
+
+
+def run(volume: Volume, operation: Operation, ranges=(), **members) -> RunStatus:
+    work = Work(operation=operation, target="nas", access=volume.access, **members)
+    given = RunInput(work=work, mapped=((0, SIZE_BYTES),), changed=ranges)
+    directory = volume.directory
+    status = job.BackupJob(directory, given, volume.target, Event(), directory).run()
+    assert msgspec.json.decode((directory / "status").read_bytes(), type=RunStatus) == status
+    assert status.ended
+    return status
+
+
+def described(volume: Volume, name: str = "data") -> BackedUpVolume:
+    return BackedUpVolume(
+        id=VolumeId(volume.id), name=name, size_bytes=SIZE_BYTES, sector_bytes=4096, copies=3,
+        layout="mirror", thin=True,
+    )  # fmt: skip
+
+
+def back_up(volume: Volume, device: int, content: bytes, ranges=(), **members) -> RunStatus:
+    (volume.directory / f"{volume.id}@{device}").write_bytes(content.ljust(SIZE_BYTES, b"\0"))
+    members = {"volume": described(volume), "label": f"t{device}", "made_s": device, **members}
+    status = run(volume, Operation.BACK_UP, ranges, device=device, **members)
+    assert (status.error_code, status.message) == ("", "")
+    return status
+
+
+def pages(volume: Volume, **members) -> list[list[str]]:
+    found, after = [], ""
+    while True:
+        status = run(volume, Operation.LIST, after=after, **members)
+        found.append([each.name for each in status.backups])
+        if not (after := status.next):
+            return found
+
+
+def test_backup_retention_verification_and_restore(volume: Volume) -> None:
+    first = random.Random(1).randbytes(SIZE_BYTES)
+    second = first[: 5 * MIB] + bytes(MIB) + first[6 * MIB :]
+    back_up(volume, 1, first, keep=Keep(last=1))
+    # Only the changed piece may be read, so the rest of this snapshot can be anything.
+    snapshot = bytes(4 * MIB) + second[4 * MIB : 8 * MIB]
+    back_up(volume, 2, snapshot, ((5 * MIB, MIB),), base=1, keep=Keep(last=1))
+    assert pages(volume, limit=10) == [["data@t2"]]
+    assert not run(volume, Operation.MAINTAIN, selector=volume.id, part=2, parts=4).error_code
+    assert run(volume, Operation.REPAIR, selector="data").message == ""
+    assert run(volume, Operation.FIND, selector="data").volume == described(volume)
+    new = BackedUpVolume(id=VolumeId(24 * "b"), name="new", size_bytes=SIZE_BYTES)
+    device = volume.directory / new.id
+    device.write_bytes(bytes(SIZE_BYTES))
+    for _ in range(2):  # as after a reboot of the head
+        status = run(volume, Operation.RESTORE, selector=f"{volume.id}@t2", volume=new)
+        assert (status.error_code, status.done_bytes) == ("", SIZE_BYTES)
+        assert device.read_bytes() == second
+    assert run(volume, Operation.DELETE, selector="data@t2").backups[0].label == "t2"
+    assert run(volume, Operation.FIND, selector="data").error_code == "NotFound"
+    assert run(volume, Operation.VERIFY, selector="other").error_code == "NotFound"
+
+
+def test_listing_is_paged_across_volumes(
+    volume: Volume, empty_repository: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    other = Volume(volume.directory, volume_id=24 * "0").with_repositories(empty_repository)
+    for device in (1, 2, 3):
+        back_up(volume, device, b"x")
+    back_up(other, 1, b"x", volume=described(other, "mail"))
+    assert pages(volume, limit=2) == [["data@t1", "data@t2"], ["data@t3", "mail@t1"]]
+    assert pages(volume, limit=3) == [["data@t1", "data@t2", "data@t3"], ["mail@t1"]]
+    assert pages(volume, limit=9, selector="renamed", volume=described(other)) == [["mail@t1"]]
+    monkeypatch.setattr(job, "_VOLUMES_PER_PAGE", 1)
+    assert [len(page) for page in pages(volume, limit=9)] == [3, 1]
+
+
+def test_program_takes_its_secrets_from_the_credential(
+    volume: Volume, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory, credentials = volume.directory / "run", volume.directory / "credentials"
+    directory.mkdir()
+    credentials.mkdir()
+    public = BackupAccess(url=volume.access.url, password="")
+    given = RunInput(work=Work(operation=Operation.OPEN, target="nas", access=public))
+    (directory / "input").write_bytes(msgspec.json.encode(given))
+    monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(credentials))
+    results = []
+    for password in (volume.access.password, "a wrong one"):
+        access = msgspec.structs.replace(public, password=password)
+        (credentials / "access").write_bytes(msgspec.json.encode(access))
+        command = [sys.executable, "-m", "vastskyd", "--backup-job", str(directory)]
+        done = subprocess.run(command, capture_output=True, text=True, check=True)
+        results.append(msgspec.json.decode((directory / "status").read_bytes(), type=RunStatus))
+        assert password not in f"{done.stdout}{done.stderr}{results}"
+    assert results[0].message == "opened the existing catalog"
+    assert "password" in results[1].message
+    assert results[1].error_code
