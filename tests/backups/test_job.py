@@ -22,7 +22,7 @@ pytestmark = pytest.mark.long
 SIZE_BYTES = 12 * MIB
 
 
-def run(volume: Volume, operation: Operation, ranges=(), **members) -> RunStatus:
+def run(volume: Volume, operation: Operation, ranges=(), /, **members) -> RunStatus:
     work = Work(operation=operation, target="nas", access=volume.access, **members)
     given = RunInput(work=work, mapped=((0, SIZE_BYTES),), changed=ranges)
     directory = volume.directory
@@ -39,7 +39,7 @@ def described(volume: Volume, name: str = "data") -> BackedUpVolume:
     )  # fmt: skip
 
 
-def back_up(volume: Volume, device: int, content: bytes, ranges=(), **members) -> RunStatus:
+def back_up(volume: Volume, device: int, content: bytes, ranges=(), /, **members) -> RunStatus:
     (volume.directory / f"{volume.id}@{device}").write_bytes(content.ljust(SIZE_BYTES, b"\0"))
     members = {"volume": described(volume), "label": f"t{device}", "made_s": device, **members}
     status = run(volume, Operation.BACK_UP, ranges, device=device, **members)
@@ -47,7 +47,7 @@ def back_up(volume: Volume, device: int, content: bytes, ranges=(), **members) -
     return status
 
 
-def pages(volume: Volume, **members) -> list[list[str]]:
+def pages(volume: Volume, /, **members) -> list[list[str]]:
     found, after = [], ""
     while True:
         status = run(volume, Operation.LIST, after=after, **members)

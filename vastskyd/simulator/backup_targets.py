@@ -215,11 +215,14 @@ class FakeRun:
                         self._open()
                     grain += count or 1
                     self._set(done_bytes=self.status.done_bytes + (count or 1) * GRAIN_BYTES)
+        is_taken = any(
+            (each.volume.id, each.found.label) == (volume.id, work.label) for each in target.backups
+        )
         found = FoundBackup(
             id=f"{volume.id}{work.device:040x}",
             volume_id=volume.id,
             volume=volume.name,
-            label=work.label,
+            label=f"{work.label}-{work.device}" if is_taken else work.label,
             size_bytes=volume.size_bytes,
             data_bytes=len(grains) * GRAIN_BYTES,
             added_bytes=read * GRAIN_BYTES,

@@ -29,7 +29,7 @@ LEFTOVERS = f"""
 systemctl list-units --all --plain --no-legend {UNITS}
 ls -A /run/vastsky/backups
 ls /dev/mapper | grep -e '[.]backup-' -e '[.]restore-'
-grep -hs fuse.vastsky /proc/[0-9]*/mounts
+grep -hs '^vastsky-backup ' /proc/[0-9]*/mounts
 true
 """
 

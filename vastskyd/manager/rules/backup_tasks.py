@@ -27,7 +27,6 @@ from vastskyd.model.errors import (
     from_code,
 )
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.backup_state import RunStatus
 
 RUNS_MAX = 5
 START_TIMEOUT_S = 600.0
@@ -129,6 +128,9 @@ def _assign(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
 
 def _follow(context: PlanningContext, task: BackupTask) -> None:
     status = run_status(context, task)
+    if status is not None and status.total_bytes:
+        job = context.records.jobs[task.id]
+        context.records.put(msgspec.structs.replace(job, total_bytes=status.total_bytes))
     if error := _obstacle(context, task):
         fail_task(context, task, error)
     elif task.head is None:
@@ -142,8 +144,6 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
     elif status is not None and status.ended:
         message = f"on {task.head}: {status.message}"
         fail_task(context, task, from_code(status.error_code, message, status.hint))
-    elif status is not None:
-        _record_total(context, task, status)
 
 
 def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None:
@@ -236,9 +236,3 @@ def _has_device(context: PlanningContext, task: BackupTask, volume: Volume) -> b
     if task.work.operation is Operation.RESTORE:
         return True
     return report is not None and task.work.device in report.snapshots
-
-
-def _record_total(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
-    if status.total_bytes:
-        job = context.records.jobs[task.id]
-        context.records.put(msgspec.structs.replace(job, total_bytes=status.total_bytes))
