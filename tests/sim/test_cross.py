@@ -22,6 +22,8 @@ SAMPLE = {
     "two-hosts/served/rollback": DONE,
     "two-hosts/mounted/maintain-head": DONE,
     "two-hosts/host-down-with-mount/serve-mount": DONE,
+    "two-hosts/host-down/adopt-share": DONE,
+    "two-hosts/host-down/create-share": REFUSED,
     "two-hosts/changing-transport/maintain-head": DONE,
     "two-hosts/host-down/maintain-head": WAITS,
     "two-hosts/host-down/grow": REFUSED,

@@ -11,6 +11,7 @@ from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.shares import ADDRESS, LAN, add_user, new_share, served, share_view
 from tests.sim.test_cluster import simulate
 from tests.tiers import long_except
+from vastskyd.manager.commands import dispatch
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.serving import NfsNetwork
@@ -147,12 +148,13 @@ def test_users_and_their_secrets(caplog: pytest.LogCaptureFixture) -> None:
 
         await cluster.do(new_share(head="h1"))
         await cluster.do(add_user("Alice"))
-        await cluster.do(add_user("bob", uid=1001))
+        await cluster.do(add_user("bob", uid=1001, idempotency_key="a"))
+        digest = cluster.state().remembered["a"].digest
+        assert digest == dispatch._digest(add_user("bob", "another", uid=1001))
         refused = [
             (add_user("ALICE"), ExistsError),
             (add_user("carol", uid=1001), ConflictError),
             (add_user("carol", uid=0), InvalidError),
-            (add_user("carol", idempotency_key="k"), InvalidError),
             (add_user("carol", "hunter2\n"), InvalidError),
             (requests.RemoveShareUser(volume="docs", user="carol"), NotFoundError),
         ]
@@ -191,6 +193,17 @@ def test_the_number_of_users_is_limited() -> None:
         assert (await cluster.job(job)).state is JobState.DONE
 
     simulate(body, lambda: SimCluster(6))
+
+
+def test_a_user_is_added_with_several_managers() -> None:
+    """Hosts then add an idempotency key to each request."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share())
+        await cluster.do(add_user())
+        assert (await share_view(cluster)).users
+
+    simulate(body, lambda: shapes.converged(14, 3, managers=3))
 
 
 def test_a_clone_is_shared_beside_its_source() -> None:

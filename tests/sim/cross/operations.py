@@ -5,6 +5,7 @@ import math
 
 from tests.sim.cross.scenario import IQN, SETTLE_S, Scenario, Setup
 from tests.sim.invariants import possible_values
+from tests.sim.shares import add_user, new_share, served
 from tests.sim.snapshots import Contents
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -199,6 +200,37 @@ class ServeMount(Operation):
         await self.cluster.until("the volume is served", 30, self.scenario.is_served)
 
 
+class AdoptShare(Operation):
+    def impossible(self) -> str:
+        serving = self.cluster.state_of(self.scenario.name).serving
+        return "is served" if serving and not serving.share else ""
+
+    async def start(self) -> Job:
+        request = requests.ShareVolume(volume=self.scenario.name, address="192.0.2.12/24", smb=True)
+        job = await self.cluster.start_job(request)
+        self.expected.served = True
+        return job
+
+    async def completed(self, job: Job | None) -> None:
+        assert await self.scenario.is_served()
+
+
+class CreateShare(Operation):
+    """Creates a second volume as a share, adds a user, and deletes it."""
+
+    needs_hosts = needs_space = True
+
+    async def start(self) -> Job:
+        copies = self.scenario.setup.copies
+        request = new_share(size_bytes=8 * MIB, copies=copies, address="192.0.2.13/24")
+        return await self.cluster.start_job(request)
+
+    async def completed(self, job: Job | None) -> None:
+        await self.cluster.do(add_user())
+        assert served(self.cluster, self.cluster.attached_on("docs")).serving.share.users
+        await self.cluster.do(requests.DeleteShare(volume="docs"))
+
+
 class _SetCopies(Operation):
     change = 0
 
@@ -337,6 +369,8 @@ OPERATIONS: dict[str, type[Operation]] = {
     "rename": Rename,
     "serve": Serve,
     "serve-mount": ServeMount,
+    "adopt-share": AdoptShare,
+    "create-share": CreateShare,
     "more-copies": MoreCopies,
     "fewer-copies": FewerCopies,
     "layout": ChangeLayout,

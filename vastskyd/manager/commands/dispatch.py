@@ -87,11 +87,6 @@ def _check_key(request: ChangeRequest) -> None:
             "serving a volume takes no idempotency key",
             hint="retry without a key; the secret stays the same",
         )
-    if isinstance(request, PasswordRequest):
-        raise InvalidError(
-            "a request with a password takes no idempotency key, because its digest is stored",
-            hint="retry without a key",
-        )
     key = request.idempotency_key
     if len(key) > _KEY_LENGTH_MAX or not key.isprintable():
         raise InvalidError(
@@ -107,6 +102,8 @@ def _digest(request: ChangeRequest) -> str:
     if isinstance(bare, AddBackupTarget):  # the digest is stored, and would allow guessing them
         secrets = ("password", "s3_secret_key", "rest_password", "ssh_key")
         bare = msgspec.structs.replace(bare, **dict.fromkeys(secrets, ""))
+    if isinstance(bare, PasswordRequest):
+        bare = msgspec.structs.replace(bare, password="")
     content = method_of(type(request)).encode() + b"\0" + msgspec.msgpack.encode(adapt(bare, None))
     return hashlib.sha256(content).hexdigest()
 

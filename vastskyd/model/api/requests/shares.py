@@ -90,8 +90,8 @@ class DeleteShare(ChangeRequest):
 
 
 class PasswordRequest(ChangeRequest):
-    """Base of the requests that contain a password. They take no idempotency key, because the
-    manager would store a digest of the password."""
+    """Base of the requests that contain a password. Users cannot give them an idempotency key,
+    because the manager's record of a key must not depend on the password."""
 
     volume: str
     user: str
