@@ -98,7 +98,8 @@ def check_growth(share: LabShare, client: Guest) -> None:
 
 def check_previous_versions(share: LabShare, client: Guest) -> None:
     def versions() -> list[str]:
-        return re.findall(r"@GMT-[\d.-]+", share.smbclient(client, "allinfo report"))
+        listing = share.smbclient(client, "allinfo report")
+        return re.findall(r"^(@GMT-[\d.-]+)\ncreate_time", listing, re.MULTILINE)
 
     cluster = share.cluster
     client.run(f"echo former >{SMB}/report")
@@ -109,7 +110,11 @@ def check_previous_versions(share: LabShare, client: Guest) -> None:
     cluster.ctl(f"volume set {share.name} --snapshot-every 0")
     (snapshot,) = cluster.volume(share.name).snapshots
     cluster.ctl(f"snapshot delete {share.name}@{snapshot.name} --yes", 120)
-    eventually("the previous version is gone", lambda: not versions(), 60)
+    eventually(
+        "the previous version is gone",
+        lambda: "@GMT" not in share.smbclient(client, "allinfo report"),
+        60,
+    )
     assert output(client, f"cat {SMB}/report") == "present"
 
 

@@ -145,11 +145,10 @@ mount_versions() {
     for each in $SNAPSHOTS; do
         path=$VERSIONS/${each%%=*}
         ! is_mounted "$path" || continue
-        mkdir -p "$path"
         options=ro,norecovery,nosuid,nodev
         [[ $(blkid --probe -o value -s TYPE "${each#*=}") != xfs ]] || options+=,nouuid
         # A snapshot can be older than the file system. That must not keep the others away.
-        mount -o "$options" "${each#*=}" "$path" || rmdir "$path"
+        mount -o "$options,X-mount.mkdir" "${each#*=}" "$path" || rmdir "$path"
     done
     [[ -n $SNAPSHOTS || ! -d $VERSIONS ]] || rmdir "$VERSIONS"
 }
