@@ -1,6 +1,5 @@
 """Copies of volumes as streams, on real kernels."""
 
-import re
 from pathlib import Path
 
 import pytest
@@ -10,6 +9,7 @@ from tools.lab.guest import Guest
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
+SCRIPT = Path(__file__).resolve().parents[1] / "live/backup-volume.bash"
 HEAD = "head2"
 MIB = 48
 # What happens to the file system before each snapshot.
@@ -58,9 +58,9 @@ def test_a_chain_of_increments_is_restored_on_another_volume(cluster: Cluster) -
         assert sum_of(head, restored) == sums["three"]
 
 
-def test_the_manuals_script_makes_backups_that_can_be_restored(cluster: Cluster) -> None:
+def test_a_scripted_chain_of_exports_can_be_restored(cluster: Cluster) -> None:
     head = cluster[HEAD]
-    head.put("/usr/local/sbin/backup-volume", _script().encode())
+    head.put("/usr/local/sbin/backup-volume", SCRIPT.read_bytes())
     head.run("mkdir -p /backup/data")
     with cluster.new_volume("data", MIB, HEAD) as device:
         head.run(f"mkfs.ext4 -qF {device} && mount {device} /mnt", 60)
@@ -79,13 +79,6 @@ def test_the_manuals_script_makes_backups_that_can_be_restored(cluster: Cluster)
         head.run(f"mount {restored} /mnt", 60)
         assert head.run("cd /mnt && sha256sum b c").stdout == wanted
         head.run("umount /mnt; rm -r /backup /usr/local/sbin/backup-volume")
-
-
-def _script() -> str:
-    """Returns the script of the section on backups."""
-    page = (Path(__file__).resolve().parents[2] / "docs/guide/backups.md").read_text()
-    (script,) = re.findall(r"^```bash\n(#!/bin/bash\n# backup-volume .*?)^```", page, re.M | re.S)
-    return script
 
 
 def restore(name: str) -> str:

@@ -1,10 +1,9 @@
-"""Runs the backup script of docs/guide/backups.md on a simulated cluster.
+"""Runs a script that keeps chains of export streams, as users write them, on a simulated cluster.
 
 The simulation cannot export data, so `volume export` is replaced by a program that requires the
 same snapshots to exist. tests/cluster/test_exports_lab.py runs the script with real exports.
 """
 
-import re
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -16,8 +15,7 @@ from tests.requirements import require_program
 from vastskyd.model.api import requests, views
 from vastskyd.simulator.live.session import Session, open_session
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/guide/backups.md"
-(SCRIPT,) = re.findall(r"^```bash\n(#!/bin/bash\n.*?)^```", PAGE.read_text(), re.M | re.S)
+SCRIPT = Path(__file__).with_name("backup-volume.bash").read_text()
 # Called as: vastskyctl volume export NAME@SNAPSHOT FILE [--since SNAPSHOT]
 SUBSTITUTES = """
 date() { command date -d "$NOW" "$@"; }
