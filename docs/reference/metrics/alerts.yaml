@@ -123,6 +123,45 @@ groups:
           summary: The thin pool of volume {{ $labels.volume }} is nearly full
           description: Writes block when it is full. Delete snapshots, or enrol disks.
 
+      - alert: VastskyServiceDown
+        # The state is not a label, so that a change between these states does not restart the timer.
+        expr: max without (state) (vastsky_service_state{state=~"failed|stalled|starting"}) == 1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: Volume {{ $labels.volume }} is not being served ({{ $labels.kind }})
+          description: Its clients are blocked. `vastskyctl volume show {{ $labels.volume }}` shows the cause.
+
+  - name: vastsky-backups
+    rules:
+      - alert: VastskyBackupFailed
+        expr: vastsky_backup_failures > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The backup of volume {{ $labels.volume }} to {{ $labels.target }} has failed
+          description: Earlier backups are intact. `vastskyctl backup status {{ $labels.volume }}` shows the cause.
+
+      - alert: VastskyBackupLate
+        expr: vastsky_backup_late == 1 unless vastsky_backup_failures > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The backup of volume {{ $labels.volume }} to {{ $labels.target }} is overdue
+          description: It is queued or still running. See `vastskyctl job list --running`.
+
+      - alert: VastskyBackupDamaged
+        expr: vastsky_backup_damaged == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The backups of volume {{ $labels.volume }} on {{ $labels.target }} are damaged
+          description: Run `vastskyctl backup verify {{ $labels.volume }} --from {{ $labels.target }} --repair`, and then create a backup.
+
   - name: vastsky-disks
     rules:
       - alert: VastskyDiskFailed
