@@ -144,6 +144,48 @@ export async function node(name) {
     return found;
 }
 
+/** Returns an empty reply if vastskyd or the manager has an older release than the method. */
+async function queryIfNew(member, options) {
+    try {
+        return unsupported.has(member) ? [] : (await query(member, options))[0];
+    } catch (error) {
+        if (error.code === "UnknownMethod")
+            unsupported.add(member);
+        else if (error.code !== "Conflict")
+            throw error;
+        return [];
+    }
+}
+
+/** `shares` is undefined if the cluster does not support them. */
+export async function shares(after = "") {
+    const [found, next] = await queryIfNew("ListShares", compact({ limit: ROWS_PER_PAGE, after }));
+    return { shares: found, next };
+}
+
+export async function share(name) {
+    const [[[found]]] = await query("ListShares", { share: name });
+    return found;
+}
+
+/** `targets` is undefined if the cluster does not support backups. */
+export async function backupTargets() {
+    const [targets] = await queryIfNew("ListBackupTargets", { limit: ROWS_PER_PAGE });
+    return { targets };
+}
+
+export async function volumesWithBackups(after = "") {
+    const [[found, next]] = await query(
+        "ListVolumes", compact({ limit: VOLUMES_PER_PAGE, after, brief: true, with_backups: true }));
+    return { volumes: found, next };
+}
+
+/** While a head is reading the target, a page is empty but has a `next`. */
+export async function backups({ target, volume, after }) {
+    const [[found, next]] = await query("ListBackups", compact({ limit: ROWS_PER_PAGE, target, volume, after }));
+    return { backups: found, next };
+}
+
 export async function runningJobs() {
     const [[found]] = await query("ListJobs", { running: true });
     return found;

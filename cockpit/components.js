@@ -2,7 +2,7 @@
 
 import { compact } from "./api.js";
 import { h } from "./dom.js";
-import { timeAgo, timestamp } from "./format.js";
+import { format, timeAgo, timestamp } from "./format.js";
 
 const _ = cockpit.gettext;
 
@@ -40,6 +40,10 @@ export function button(text, onclick, { kind = "", label = null, blocker = null 
     }, text);
 }
 
+/** A button in a table row. Its label for screen readers includes the row's `name`. */
+export const rowButton = (text, name, onclick, options = {}) =>
+    button(text, onclick, { label: format(_("$0: $1"), text, name), ...options });
+
 /** Links to another Cockpit page. Returns null if its package is not installed. */
 export function cockpitLink(path, text) {
     const isInstalled = Object.hasOwn(cockpit.manifests ?? {}, path.split("/")[1]);
@@ -51,7 +55,7 @@ export const code = text => h("code", null, text.split(" ").map((word, index) =>
     [index > 0 && " ", h("span", { class: "word" }, word)]));
 
 // Only fixed nouns are capitalised, because a message may begin with a user's name for something.
-const FIRST_NOUN = /^(node|host|volume|disk|snapshot|segment|the|a|no) /;
+const FIRST_NOUN = /^(node|host|volume|disk|snapshot|segment|share|backup|the|a|no) /;
 
 /** A message of vastskyd, with `commands` set as code. The page calls a node a host. */
 export function message(text) {
@@ -83,6 +87,9 @@ export function banner(kind, title, ...children) {
     return h("section", { class: `banner ${kind}`, "aria-label": title },
         icon(kind), h("div", null, h("h2", null, title), children));
 }
+
+export const upgradeBanner = () => banner("plain", _("Not available in this release"),
+    h("p", null, _("Upgrade vastskyd on this host and on the manager.")));
 
 /** Without `fraction` the bar is indeterminate. */
 export const progressBar = (fraction, label) => h("progress", { max: "1", value: fraction, "aria-label": label });

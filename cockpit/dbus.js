@@ -57,12 +57,15 @@ export async function call(object, member, signature = "", values = [], options 
 function toVariants(options) {
     return Object.fromEntries(Object.entries(options)
         .filter(([, value]) => value !== undefined && value !== null)
-        .map(([name, value]) => [name, cockpit.variant(signatureOf(value), value)]));
+        .map(([name, value]) =>
+            [name, cockpit.variant(signatureOf(value), isRecordList(value) ? value.map(toVariants) : value)]));
 }
+
+const isRecordList = value => Array.isArray(value) && typeof value[0] === "object";
 
 function signatureOf(value) {
     if (Array.isArray(value))
-        return "as";
+        return isRecordList(value) ? "aa{sv}" : "as";
     if (typeof value === "number")
         return Number.isInteger(value) ? "x" : "d";
     return typeof value === "boolean" ? "b" : "s";

@@ -165,8 +165,7 @@ class Dialog {
         return h("form", { onsubmit: event => this.submit(event), key: "form", novalidate: true },
             h("h2", { id: "dialog-title" }, spec.title),
             spec.intro && h("div", null, spec.intro(values)),
-            (spec.fields?.(values) ?? []).filter(Boolean).map(each =>
-                field(each, values[each.name], value => this.change({ [each.name]: value }))),
+            (spec.fields?.(values) ?? []).filter(Boolean).map(each => field(each, values, changed => this.change(changed))),
             h("div", { role: "status", class: "checked", key: "checked" }, !error && this.checked.content),
             error && errorBox(error, changed => this.change(changed)),
             spec.command && h("div", { class: "command", key: "command" },
@@ -211,13 +210,21 @@ export function errorText(error) {
     return [h("p", null, message(error.message)), hint && h("p", null, hint)];
 }
 
-/** `kind` is "text", "secret", "checkbox", "select" or "checkboxes". The last two take `options`,
- * pairs of value and text; "checkboxes" keeps the order of selection. `error` replaces `help`. */
-function field({ name, label, kind = "text", options, help, error }, value, change) {
+/** `kind` is "text", "multiline", "secret", "checkbox", "select" or "checkboxes". The last two take
+ * `options`, pairs of value and text; "checkboxes" keeps the order of selection. `error` replaces
+ * `help`. An entry with `fields` is a row of short fields, and one with `content` only shows that. */
+function field({ name, label, kind = "text", options, fields, content, help, error }, values, changeValues) {
     const id = `field-${name}`;
+    const value = values[name];
+    const change = changed => changeValues({ [name]: changed });
     const helpId = help || error ? `${id}-help` : null;
     const below = helpId && h("p", { id: helpId, class: error ? "invalid" : "note" }, error || help);
     const common = { id, "aria-describedby": helpId, "aria-invalid": error ? "true" : null };
+    if (content)
+        return h("div", { class: "field", key: id }, content);
+    if (fields)
+        return h("fieldset", { class: "field", key: id, "aria-describedby": helpId }, h("legend", null, label),
+            h("div", { class: "field-row" }, fields.map(each => field(each, values, changeValues))), below);
     if (kind === "checkbox")
         return h("div", { class: "field checkbox", key: id },
             h("input", { ...common, type: "checkbox", checked: value, onchange: event => change(event.target.checked) }),
@@ -236,8 +243,9 @@ function field({ name, label, kind = "text", options, help, error }, value, chan
     const input = kind === "select"
         ? h("select", { ...common, value, onchange: event => change(event.target.value) },
             options.map(([each, text]) => h("option", { value: each, key: each }, text)))
-        : h("input", {
-            ...common, type: kind === "secret" ? "password" : "text", value, autocomplete: "off", spellcheck: "false",
+        : h(kind === "multiline" ? "textarea" : "input", {
+            ...common, type: { text: "text", secret: "password" }[kind], value, spellcheck: "false",
+            autocomplete: kind === "secret" ? "new-password" : "off",
             autocapitalize: "none", oninput: event => change(event.target.value),
         });
     return h("div", { class: "field", key: id }, h("label", { for: id }, label), input, below);

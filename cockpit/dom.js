@@ -3,7 +3,7 @@
 
 const SVG = "http://www.w3.org/2000/svg";
 const SVG_TAGS = new Set(["svg", "path", "rect"]);
-const FIELDS = new Set(["input", "select"]);
+const FIELDS = new Set(["input", "select", "textarea"]);
 const INPUT_STATE = ["value", "checked", "indeterminate"];
 
 // The virtual node that each DOM node was last rendered from.

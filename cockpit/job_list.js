@@ -17,6 +17,11 @@ const CANCEL_EFFECTS = {
     attach: _("The volume is detached."),
     retire: _("The disk stays in the cluster."),
     scrub: _("The volume is not affected."),
+    backup: _("Earlier backups are not affected."),
+    restore: _("The volume is deleted."),
+    verify: _("The backups are not affected."),
+    prune: _("Data that was already deleted is not restored."),
+    target: _("The target is not added or changed."),
 };
 
 export const jobsCard = jobs => jobs.length > 0 && card(_("Running jobs"), { key: "jobs" },

@@ -48,6 +48,15 @@ const LEG_STATES = {
     failed: [_("Failed"), "bad"],
 };
 
+const SERVICE_STATES = {
+    serving: [_("Serving"), "good"],
+    starting: [_("Starting"), "busy"],
+    stopped: [_("Stopped"), "plain"],
+    stalled: [_("Writes blocked"), "bad"],
+    failed: [_("Failed"), "bad"],
+    unknown: [_("Unknown"), "unsure"],
+};
+
 const SMART_HEALTHS = { passed: [_("Passed"), "good"], failing: [_("Failing"), "bad"], unknown: [_("Unknown"), "unsure"] };
 
 const SEVERITIES = { info: [_("Info"), "plain"], warning: [_("Warning"), "warning"], error: [_("Error"), "bad"] };
@@ -62,11 +71,23 @@ export function volumeHealth(volume) {
 
 export const diskState = disk => lookUp(DISK_STATES, disk.state);
 export const hostState = node => lookUp(HOST_STATES, node.maintenance ? "maintenance" : node.state);
+export const serviceState = service => lookUp(SERVICE_STATES, service.state);
+export const shareHealth = share => lookUp(HEALTHS, share.health);
 export const smartHealth = smart => lookUp(SMART_HEALTHS, smart.health);
 export const severity = name => lookUp(SEVERITIES, name);
 
 export const legState = leg =>
     leg.reachable || leg.state === "failed" ? lookUp(LEG_STATES, leg.state) : DISK_STATES.unreachable;
+
+/** The most important fact about the backups of a volume to one target, as in vastskyctl. */
+export const backupState = status => [
+    [status.damage, _("Damaged"), "bad"],
+    [status.job, _("Running"), "busy"],
+    [status.failures, _("Backup failed"), "bad"],
+    [status.late, _("Late"), "warning"],
+    [status.last_backup, _("Backed up"), "good"],
+    [true, _("Pending"), "plain"],
+].find(([holds]) => holds).slice(1);
 
 const ATTACHMENT_STATES = {
     fencing: _("fencing the previous host"),
@@ -82,7 +103,17 @@ const ROLES = { manager: _("manager"), storage: _("storage"), head: _("head") };
 
 export const roleList = roles => roles.map(role => ROLES[role] ?? role).join(", ");
 
+export const BACKUP_JOBS = {
+    backup: _("Backing up volume $0"),
+    restore: _("Restoring volume $0"),
+    verify: _("Verifying the backups of volume $0"),
+    prune: _("Deleting backup data of $0"),
+    target: _("Opening backup target $0"),
+};
+
 const JOBS = {
+    ...BACKUP_JOBS,
+    share: _("Configuring share $0"),
     enrol: _("Enrolling disk $0"),
     retire: _("Retiring disk $0"),
     create: _("Creating volume $0"),

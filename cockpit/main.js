@@ -1,5 +1,6 @@
 // The entry point: routing, the header, error states and the colour scheme.
 
+import * as backups from "./backup_pages.js";
 import { badge, banner, button, card, cockpitLink, href, message, note, time } from "./components.js";
 import { errorText } from "./dialog.js";
 import * as disks from "./disk_pages.js";
@@ -9,6 +10,7 @@ import { format, language } from "./format.js";
 import * as hosts from "./host_pages.js";
 import { dismiss, notifications } from "./notifications.js";
 import * as overview from "./overview_page.js";
+import * as shares from "./share_pages.js";
 import { refresh, run, setLoader, store } from "./store.js";
 import { table } from "./table.js";
 import * as volumeList from "./volume_list_page.js";
@@ -23,6 +25,15 @@ const STALE_MS = 10000;
 const SECTIONS = new Map([
     ["", { title: _("Overview"), list: overview }],
     ["volumes", { title: _("Volumes"), list: volumeList, detail: volume }],
+    ["shares", {
+        title: _("Shares"),
+        list: { load: shares.loadList, view: shares.viewList }, detail: { load: shares.loadOne, view: shares.viewOne },
+    }],
+    ["backups", {
+        title: _("Backups"),
+        list: { load: backups.loadList, view: backups.viewList },
+        detail: { load: backups.loadOne, view: backups.viewOne, leave: backups.leaveOne },
+    }],
     ["hosts", {
         title: _("Hosts"),
         list: { load: hosts.loadList, view: hosts.viewList }, detail: { load: hosts.loadOne, view: hosts.viewOne },

@@ -84,7 +84,7 @@ export const detach = (volume, name) => confirm(volume, name, {
     success: _("Detached snapshot $0"),
 });
 
-const INTERVALS = new Map([
+export const INTERVALS = new Map([
     [0, _("No schedule")], [3600, _("Hourly")], [21600, _("Every 6 hours")], [86400, _("Daily")], [604800, _("Weekly")],
 ]);
 

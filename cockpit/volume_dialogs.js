@@ -12,7 +12,7 @@ import { store } from "./store.js";
 const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
 
-const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+export const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 export const copiesField = help => ({
     name: "copies", label: _("Copies"), kind: "select", help,
@@ -23,7 +23,15 @@ export const nameError = (text, pattern = NAME) => text && !pattern.test(text)
     ? _("Use letters, digits, dots, hyphens and underscores, and start with a letter or digit.")
     : null;
 const sizeError = text => text && !(parseSize(text) > 0) ? _("Enter a size such as 512M, 10G or 1.5T.") : null;
-const sizeArgument = text => parseSize(text) > 0 ? exactSize(parseSize(text)) : "SIZE";
+export const sizeArgument = text => parseSize(text) > 0 ? exactSize(parseSize(text)) : "SIZE";
+
+export const sizeField = text =>
+    ({ name: "size", label: _("Size"), error: sizeError(text), help: _("For example 512M, 10G or 1.5T.") });
+
+export const thinField = () => ({
+    name: "thin", label: _("Thin provisioning"), kind: "checkbox",
+    help: _("Allocates part of the size now, and more as data is written. Writes block if the disks fill up."),
+});
 
 /** Addresses the volume by id, so that a request cannot reach another volume that took its name. */
 export const volumeRequest = (volume, member, signature = "", values = [], options = {}) =>
@@ -41,12 +49,9 @@ export function create() {
         values: { name: "", size: "", copies: "2", thin: false },
         fields: ({ name, size }) => [
             { name: "name", label: _("Name"), error: nameError(name), help: _("The device will be /dev/vastsky/NAME.") },
-            { name: "size", label: _("Size"), error: sizeError(size), help: _("For example 512M, 10G or 1.5T.") },
+            sizeField(size),
             copiesField(_("A volume with one copy is lost if its disk fails.")),
-            {
-                name: "thin", label: _("Thin provisioning"), kind: "checkbox",
-                help: _("Allocates part of the size now, and more as data is written. Writes block if the disks fill up."),
-            },
+            thinField(),
         ],
         valid,
         request,

@@ -23,7 +23,9 @@ export const VOLUME_COLUMNS = [
     {
         title: _("Name"), sort: "name",
         cell: volume => [
-            volumeLink(volume.name), volume.thin && note(" ", _("thin")), volume.initiators.length > 0 && note(" iSCSI")],
+            volumeLink(volume.name), volume.thin && note(" ", _("thin")), volume.initiators.length > 0 && note(" iSCSI"),
+            volume.service?.kind === "share" && note(" ", _("share")),
+        ],
     },
     { title: _("Health"), sort: "health", cell: volume => badge(volumeHealth(volume)) },
     { title: _("Size"), sort: "size", numeric: true, cell: volume => size(volume.size_bytes) },

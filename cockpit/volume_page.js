@@ -1,8 +1,10 @@
-// The page of one volume: state, space, performance, copies, snapshots and iSCSI export.
+// The page of one volume: state, space, performance, copies, snapshots, backups and services.
 
 import * as api from "./api.js";
+import { backupsCard } from "./backup_pages.js";
 import {
-    badge, banner, button, card, cockpitLink, commaList, hostLink, link, message, note, progressBar, properties, time,
+    badge, banner, button, card, cockpitLink, commaList, hostLink, link, message, note, progressBar, properties,
+    rowButton, time,
 } from "./components.js";
 import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
@@ -12,6 +14,7 @@ import { performanceCard } from "./io_graphs.js";
 import * as iscsiDialogs from "./iscsi_dialogs.js";
 import { jobsCard } from "./job_list.js";
 import { legState, volumeHealth } from "./labels.js";
+import { isMounted, serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
 import * as snapshotDialogs from "./snapshot_dialogs.js";
 import { startSampling, statisticsOf, stopSampling } from "./statistics.js";
 import { store } from "./store.js";
@@ -40,7 +43,9 @@ export function view({ volume, jobs, events }) {
         volume.device && performanceCard(volume),
         copiesCard(volume),
         snapshotsCard(volume),
-        iscsiCard(volume),
+        volume.backups && backupsCard(volume),
+        !isMounted(volume) && iscsiCard(volume),
+        volume.backups && volume.initiators.length === 0 && serviceCard(volume),
         eventsCard(events),
     ];
 }
@@ -60,7 +65,7 @@ function summaryCard(volume) {
             [_("Last scrub"), volume.scrubbed && [time(volume.scrubbed.ended), ": ", volume.scrubbed.message]],
             [_("Created"), volume.created > 0 && timestamp(volume.created)],
             [_("ID"), h("code", null, volume.id)]),
-        volume.device && volume.head === store.host?.node && mountHelp());
+        volume.device && volume.head === store.host?.node && !volume.service && mountHelp());
 }
 
 function spaceProperties(volume) {
@@ -173,8 +178,7 @@ function snapshotsCard(volume) {
 }
 
 function snapshotActions(volume, { name, device, pending }) {
-    const action = (text, open, options = {}) =>
-        button(text, () => open(volume, name), { label: format(_("$0: $1"), text, name), ...options });
+    const action = (text, open, options) => rowButton(text, name, () => open(volume, name), options);
     return h("div", { class: "actions" },
         !pending && [
             device
@@ -192,8 +196,9 @@ function iscsiCard(volume) {
         button(isExported ? _("Settings and credentials") : _("Export"), withErrorReport(() => iscsiDialogs.configure(volume))),
         isExported && button(_("Stop export"), () => iscsiDialogs.stop(volume), { kind: "danger" }),
     ];
-    return card(_("iSCSI export"), { key: "iscsi", actions: buttons }, isExported
+    return card(_("iSCSI export"), { key: "iscsi", actions: buttons }, serviceProblem(volume), isExported
         ? properties(
+            ...serviceProperties(volume),
             [_("Target host"), volume.device ? hostLink(volume.head) : _("None until the volume is attached")],
             [_("Floating IP address"), volume.served_address],
             [_("Allowed initiators"), volume.initiators.map(each => h("div", { key: each }, each))])

@@ -7,13 +7,14 @@ from typing import TypeVar
 
 import msgspec
 
-from tests.dbus import fake_cluster
+from tests.dbus import fake_backups, fake_cluster
 from vastskyd.dbus.variants import clean_text
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job
+from vastskyd.model.cluster.serving import ServiceKind, ServiceState
 from vastskyd.model.errors import ConflictError, NotFoundError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.record import Record
@@ -24,6 +25,16 @@ T = TypeVar("T")
 REDUNDANT = msgspec.structs.replace(
     fake_cluster.VOLUMES[0], health="redundant", message="", scrubbed=None
 )
+MOUNTED = msgspec.structs.replace(
+    fake_cluster.WITH_SNAPSHOTS,
+    backups=(fake_backups.FAILING, fake_backups.NIGHTLY),
+    service=views.ServiceView(
+        kind=ServiceKind.MOUNT, state=ServiceState.FAILED, address="192.0.2.11/24", gateway="",
+        mount_point="/srv/vastsky/db", owner="postgres", units=("db.service",), clients=0,
+        problem="db.service has failed",
+    ),
+    id=VolumeId("v3"), name="db",
+)  # fmt: skip
 
 
 def many(count: int) -> tuple[views.VolumeView, ...]:
@@ -36,7 +47,7 @@ def many(count: int) -> tuple[views.VolumeView, ...]:
 
 class ScriptedCluster:
     """Implements the D-Bus service's backend. `received` has the requests. A job that creates a
-    volume runs until the test sets `ended`. `refusals` are errors for changes, by volume id."""
+    volume runs until the test sets `ended`. `refusals` are errors by volume id or backup target."""
 
     def __init__(self) -> None:
         self.received: list[Record] = []
@@ -46,6 +57,9 @@ class ScriptedCluster:
         self.volumes: tuple[views.VolumeView, ...] = (fake_cluster.WITH_SNAPSHOTS, REDUNDANT)
         self.jobs: tuple[Job, ...] = (fake_cluster.job(done_bytes=1, total_bytes=4),)
         self.events: tuple[Event, ...] = fake_cluster.EVENTS
+        self.shares = (fake_cluster.SHARE,)
+        self.targets = (fake_backups.NAS,)
+        self.backups: tuple[views.VolumeBackup, ...] = (fake_backups.FIRST, fake_backups.SECOND)
         self.view = fake_cluster.VIEW
         self.ended: Job | None = None
         self.refusals: dict[str, VastskyError] = {}
@@ -69,6 +83,11 @@ class ScriptedCluster:
                 wanted = tuple(v for v in self.volumes if _is_named(name, v.id, v.name))
                 volumes, more = page(_found(wanted, name), lambda each: each.name, request)
                 return views.VolumeList(volumes=volumes, next=more)
+            case requests.ListBackups(target=name):
+                if name in self.refusals:
+                    raise self.refusals[name]
+                backups, more = page(self.backups, lambda each: each.id, request)
+                return views.VolumeBackupList(backups=backups, next=more)
             case requests.ListEvents(after=after, limit=limit):
                 events = tuple(each for each in self.events if each.number > after)
                 return views.EventList(events=events[-limit:])
@@ -91,6 +110,8 @@ class ScriptedCluster:
             requests.CountVolumes: lambda: views.VolumeCounts(
                 all=len(self.volumes), unwell=0, attached=len(self.volumes), detached=0
             ),
+            requests.ListShares: lambda: views.ShareList(shares=self.shares),
+            requests.ListBackupTargets: lambda: views.BackupTargetList(targets=self.targets),
             ShowStatistics: self._next_sample,
             requests.ListJobs: lambda: views.JobList(jobs=self.jobs),
             requests.ExplainPlacement: lambda: fake_cluster.PLACEMENT,

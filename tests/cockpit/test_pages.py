@@ -5,7 +5,7 @@ import pytest
 
 from tests.cockpit.browser import Browser
 from tests.cockpit.conftest import Show
-from tests.cockpit.scripted_cluster import ScriptedCluster, many
+from tests.cockpit.scripted_cluster import MOUNTED, ScriptedCluster, many
 from tests.dbus.fake_cluster import job
 from vastskyd.dbus.interface_types import Interface
 from vastskyd.dbus.interfaces import MANAGER
@@ -23,6 +23,8 @@ SHOWN = "<img src=x onerror=pwned=1>"
 ENUMS = {"state", "health", "kind", "severity", "condition", "attachment", "layout", "transport"}
 PAGES = ("", "volumes", "disks", "hosts", "events")
 DETAIL_PAGES = ("volumes/data", "disks/d1", "hosts/m1")
+SERVICE_PAGES = ("shares", "backups")
+SERVICE_DETAILS = ("shares/data", "backups/nas", "volumes/db")
 
 
 def poisoned(value: object, name: str = "") -> object:
@@ -38,19 +40,31 @@ def poisoned(value: object, name: str = "") -> object:
     return value
 
 
-def test_hostile_text_is_escaped_and_does_not_overflow(show: Show) -> None:
+@pytest.mark.parametrize(
+    ("pages", "details"),
+    [(PAGES, DETAIL_PAGES), pytest.param(SERVICE_PAGES, SERVICE_DETAILS, marks=pytest.mark.long)],
+    ids=["cluster", "services"],
+)
+def test_hostile_text_is_escaped_and_does_not_overflow(
+    show: Show, pages: tuple[str, ...], details: tuple[str, ...]
+) -> None:
     cluster = ScriptedCluster()
-    for name in ("status", "nodes", "disks", "volumes", "jobs", "events", "view"):
+    if pages == SERVICE_PAGES:
+        cluster.volumes = (MOUNTED,)
+        cluster.shares = (msgspec.structs.replace(cluster.shares[0], message="smbd has failed"),)
+    lists = ("nodes", "disks", "volumes", "jobs", "events", "shares", "targets", "backups")
+    for name in ("status", "view", *lists):
         setattr(cluster, name, poisoned(getattr(cluster, name)))
     shown = show(cluster)
     page = shown.go()
     for width in (360, 900):
         page.resize(width)
-        for place in (*PAGES, *DETAIL_PAGES):
-            if place in DETAIL_PAGES:
+        for place in (*pages, *details):
+            if place in details:
                 page.click(place.partition("/")[0].title(), css="nav a")
                 page.click(SHOWN, css="main th a")
                 page.find("main dl")
+                page.hides("Reading the backups")
             else:
                 page.run("location.hash = arguments[0]", f"/{place}")
             page.find(f"nav a[href='#/{place.partition('/')[0]}'][aria-current]")
@@ -129,7 +143,7 @@ def test_unsupported_options_and_methods_are_omitted(
     known |= {"ListEvents": ("after", "limit")}
     for name, options in known.items():
         monkeypatch.setitem(vars(MANAGER.method(name)), "option_names", options)
-    newer = ("CountVolumes", "Subscribe")
+    newer = ("CountVolumes", "Subscribe", "ListShares", "ListBackupTargets")
     method = Interface.method
     monkeypatch.setattr(
         Interface, "method", lambda self, name: None if name in newer else method(self, name)
@@ -144,6 +158,9 @@ def test_unsupported_options_and_methods_are_omitted(
     assert page.run("return document.querySelector('#match')") is None, "it cannot search"
     page.click("data")
     page.shows("Volume data")
+    for name in ("Shares", "Backups"):
+        page.click(name, css="nav a")
+        page.shows("Not available in this release")
 
 
 def test_graphs_show_rates_and_latencies(show: Show) -> None:
@@ -392,3 +409,27 @@ def test_accessibility_rules(show: Show) -> None:
         _check_rules(page, name)
         page.press("Escape")
         page.wait("it is closed", "return document.querySelector('dialog') === null")
+
+
+@pytest.mark.long
+def test_accessibility_rules_of_shares_and_backups(show: Show) -> None:
+    cluster = ScriptedCluster()
+    cluster.volumes = (MOUNTED,)
+    page = show(cluster).go()
+    dialogs = {
+        "shares": ("Create share",),
+        "backups": ("Add target", "Add schedule", "Back up now"),
+        "shares/data": ("Settings", "Add user", "Delete"),
+        "backups/nas": ("Restore", "Verify", "Change"),
+        "volumes/db": ("Settings",),
+    }
+    for place, names in dialogs.items():
+        page.run("location.hash = arguments[0]", f"/{place}")
+        page.find("main button", names[0])
+        _check_rules(page, place)
+        for name in names:
+            page.click(name)
+            page.find("dialog h2")
+            _check_rules(page, name)
+            page.press("Escape")
+            page.wait("it is closed", "return document.querySelector('dialog') === null")

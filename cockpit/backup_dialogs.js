@@ -1,0 +1,182 @@
+// Dialogs that create, schedule, verify, restore and delete backups.
+
+import * as api from "./api.js";
+import { reload } from "./backup_listing.js";
+import { ApiError, ROOT, objectPath } from "./dbus.js";
+import { openDialog } from "./dialog.js";
+import { h } from "./dom.js";
+import { exactDuration, format, number, size, timestamp } from "./format.js";
+import { execute } from "./jobs.js";
+import { INTERVALS, intervalLabel } from "./snapshot_dialogs.js";
+import { NAME, copiesField, nameError } from "./volume_dialogs.js";
+
+const _ = cockpit.gettext;
+
+const DAY_S = 86400;
+const COUNT = /^\d{0,4}$/;
+const TIME = /^([01]\d|2[0-3]):[0-5]\d$/;
+const DEFAULT_SCHEDULE = { every_s: DAY_S, at: "02:00", keep_daily: 7, keep_weekly: 4, keep_monthly: 6 };
+
+/** The retention settings: the label of each field, and its summary. */
+const KEEP = {
+    keep_last: [_("Latest"), _("the last $0")],
+    keep_hourly: [_("Hourly"), _("$0 hourly")],
+    keep_daily: [_("Daily"), _("$0 daily")],
+    keep_weekly: [_("Weekly"), _("$0 weekly")],
+    keep_monthly: [_("Monthly"), _("$0 monthly")],
+    keep_yearly: [_("Yearly"), _("$0 yearly")],
+};
+
+export function retentionText(status) {
+    const kept = Object.entries(KEEP).filter(([name]) => status[name]).map(([name, [, text]]) => format(text, number(status[name])));
+    return kept.length ? format(_("Keeps $0"), kept.join(", ")) : _("Keeps all backups");
+}
+
+/** Opens a dialog whose request changes the list of backups. */
+const openListDialog = spec => openDialog({
+    ...spec, submit: (values, key) => execute(spec.request(values), key, spec.success(values)).finally(reload),
+});
+
+/** Returns the initial values and the fields that select a volume and a target, unless they are given. */
+async function selection(volume, target) {
+    const { targets } = await api.backupTargets();
+    if (!targets?.length)
+        throw new ApiError("NotFound", _("There is no backup target."), _("Add one on the Backups page."));
+    const names = targets.map(each => each.name);
+    return {
+        values: { volume: volume?.name ?? "", target: target ?? volume?.backups[0]?.target ?? names[0] },
+        fields: values => [
+            !volume && { name: "volume", label: _("Volume"), error: nameError(values.volume) },
+            !target && { name: "target", label: _("Backup target"), kind: "select", options: names.map(each => [each, each]) },
+        ],
+        request: (values, member, signature, args, options) => ({
+            object: objectPath("volumes", volume?.id ?? values.volume), member, signature, values: args,
+            options: { ...options, target: values.target },
+        }),
+    };
+}
+
+export async function create(volume = null, target = null) {
+    const { values, fields, request } = await selection(volume, target);
+    openListDialog({
+        title: volume ? format(_("Back up volume $0"), volume.name) : _("Back up a volume"),
+        button: _("Back up"),
+        values,
+        intro: () => h("p", null, _("The volume stays online. The backup is kept until you delete it.")),
+        fields,
+        valid: chosen => NAME.test(chosen.volume),
+        request: chosen => request(chosen, "Backup"),
+        command: chosen => ["backup", "create", chosen.volume || "VOLUME", "--to", chosen.target],
+        success: chosen => format(_("Backed up volume $0"), chosen.volume),
+    });
+}
+
+/** `status` is that of the volume and the target whose schedule is changed; null adds a schedule. */
+export async function schedule(volume = null, status = null) {
+    const { values, fields, request } = await selection(volume, status?.target);
+    const current = status?.every_s ? status : DEFAULT_SCHEDULE;
+    const zone = status?.at ? status.time_zone || "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone;
+    const intervals = [...new Set([...INTERVALS.keys(), current.every_s])].filter(each => each || status);
+    const isOff = ({ every }) => every === "0";
+    const options = chosen => isOff(chosen) ? {} : {
+        at: chosen.at, time_zone: chosen.at && zone,
+        ...Object.fromEntries(Object.keys(KEEP).map(name => [name, Number(chosen[name])])),
+    };
+    openDialog({
+        title: volume ? format(_("Backup schedule of volume $0"), volume.name) : _("Schedule backups"),
+        button: _("Save"),
+        values: {
+            ...values, every: String(current.every_s), at: current.at,
+            ...Object.fromEntries(Object.keys(KEEP).map(name => [name, String(current[name] || "")])),
+        },
+        intro: chosen => h("p", null, isOff(chosen)
+            ? _("Existing backups are kept. The next backup reads the whole volume.")
+            : _("The schedule never deletes backups that were started manually.")),
+        fields: chosen => [
+            ...fields(chosen),
+            { name: "every", label: _("Frequency"), kind: "select", options: intervals.map(each => [String(each), intervalLabel(each)]) },
+            ...(isOff(chosen) ? [] : scheduleFields(chosen, zone)),
+        ],
+        valid: chosen => NAME.test(chosen.volume) && (isOff(chosen) || (isTime(chosen) && areCounts(chosen))),
+        request: chosen => request(chosen, "SetBackupSchedule", "d", [Number(chosen.every)], options(chosen)),
+        command: chosen => [
+            "backup", "schedule", chosen.volume || "VOLUME", "--to", chosen.target,
+            ...(isOff(chosen) ? ["--off"] : ["--every", exactDuration(Number(chosen.every))]),
+            ...Object.entries(options(chosen)).filter(([name, value]) => value || status?.[name])
+                .flatMap(([name, value]) => [`--${name.replace("_", "-")}`, String(value)]),
+        ],
+        success: chosen => format(_("Saved the backup schedule of volume $0"), chosen.volume),
+    });
+}
+
+const isTime = ({ at }) => !at || TIME.test(at);
+const areCounts = values => Object.keys(KEEP).every(name => COUNT.test(values[name]));
+
+const scheduleFields = (values, zone) => [
+    {
+        name: "at", label: format(_("Time of day ($0)"), zone), help: _("Leave it empty to start now."),
+        error: !isTime(values) && _("Enter a time such as 02:00."),
+    },
+    {
+        name: "keep", label: _("Backups to keep"), fields: Object.entries(KEEP).map(([name, [label]]) => ({ name, label })),
+        help: _("A backup is kept if any of these selects it. If all are empty, all backups are kept."),
+        error: !areCounts(values) && _("Enter a number."),
+    },
+];
+
+/** `volume` has a `name` and an `id`, but need not exist in this cluster. */
+export const verify = (volume, target) => openListDialog({
+    title: format(_("Verify the backups of volume $0"), volume.name),
+    button: _("Verify"),
+    values: { repair: false },
+    intro: () => h("p", null, format(_("Reads all backups of the volume from $0, and checks them for damage."), target)),
+    fields: () => [{
+        name: "repair", label: _("Remove damaged data"), kind: "checkbox",
+        help: _("The next backup stores it again, if the volume still has it."),
+    }],
+    request: ({ repair }) =>
+        ({ object: ROOT, member: "VerifyBackups", signature: "s", values: [volume.id], options: api.compact({ target, repair }) }),
+    command: ({ repair }) => ["backup", "verify", volume.name, "--from", target, ...(repair ? ["--repair"] : [])],
+    success: () => format(_("Verified the backups of volume $0"), volume.name),
+});
+
+/** Several volumes may have had the backup's name. */
+const uniqueName = backup => `${backup.volume_id}@${backup.name.split("@").at(-1)}`;
+
+export function restore(backup) {
+    const copies = copiesField();
+    openDialog({
+        title: format(_("Restore backup $0"), backup.name),
+        button: _("Restore"),
+        values: { name: "", copies: "0" },
+        intro: () => h("p", null, format(
+            _("Creates a volume of $0 with the contents of $1. Existing volumes are not changed."),
+            size(backup.size_bytes), timestamp(backup.made))),
+        fields: ({ name }) => [
+            { name: "name", label: _("Name of the new volume"), error: nameError(name) },
+            { ...copies, options: [["0", _("Same as the original")], ...copies.options] },
+        ],
+        valid: ({ name }) => NAME.test(name),
+        request: values => ({
+            object: ROOT, member: "RestoreBackup", signature: "ss", values: [uniqueName(backup), values.name],
+            options: api.compact({ target: backup.target, copies: Number(values.copies) }),
+        }),
+        command: values => [
+            "backup", "restore", backup.name, values.name || "NEW", "--from", backup.target,
+            ...(values.copies === "0" ? [] : ["--copies", values.copies]),
+        ],
+        success: ({ name }) => format(_("Restored $0 to volume $1"), backup.name, name),
+    });
+}
+
+export const remove = backup => openListDialog({
+    title: format(_("Delete backup $0"), backup.name),
+    button: _("Delete"),
+    dangerous: true,
+    intro: () => h("p", null, _("The backup is deleted permanently. The other backups remain complete.")),
+    request: () => ({
+        object: ROOT, member: "DeleteBackup", signature: "s", values: [uniqueName(backup)], options: { target: backup.target },
+    }),
+    command: () => ["backup", "delete", backup.name, "--from", backup.target],
+    success: () => format(_("Deleted backup $0"), backup.name),
+});

@@ -1,0 +1,65 @@
+// Holds the list of backups on a target. A head reads it from the target, which is slow and may cost
+// money, so it is not part of a page's regular refresh.
+
+import * as api from "./api.js";
+import { redraw } from "./store.js";
+
+const BACKUPS_PER_STEP = 500;
+
+/** `next` is set if there are more backups than were read. */
+export const listing = { target: "", volume: "", backups: [], next: "", busy: false, error: null };
+
+let generation = 0;
+let jobs = [];
+
+/** Reads the list unless it is current: it changes with the selection, and when one of the running
+ * `jobIds` of the last call has ended. */
+export function follow(target, volume, jobIds) {
+    const hasJobEnded = jobs.some(id => !jobIds.includes(id));
+    jobs = jobIds;
+    if (target !== listing.target || volume !== listing.volume) {
+        Object.assign(listing, { target, volume, backups: [], next: "" });
+        read([], "");
+    } else if (hasJobEnded) {
+        read([], "");
+    }
+}
+
+export function close() {
+    generation += 1;
+    jobs = [];
+    Object.assign(listing, { target: "", volume: "", backups: [], next: "", busy: false, error: null });
+}
+
+export function reload() {
+    if (listing.target)
+        read([], "");
+    redraw();
+}
+
+export function readMore() {
+    read(listing.backups, listing.next);
+    redraw();
+}
+
+async function read(known, after) {
+    const started = ++generation;
+    const { target, volume } = listing;
+    const backups = [...known];
+    let result;
+    Object.assign(listing, { busy: true, error: null });
+    try {
+        do {
+            const page = await api.backups({ target, volume, after });
+            backups.push(...page.backups);
+            after = page.next;
+        } while (after && started === generation && backups.length < known.length + BACKUPS_PER_STEP);
+        result = { backups, next: after };
+    } catch (error) {
+        result = { error };
+    }
+    if (started === generation) {
+        Object.assign(listing, result, { busy: false });
+        redraw();
+    }
+}

@@ -1,0 +1,94 @@
+// The card and dialogs for a volume that its host mounts: for services, or as a share.
+
+import { badge, banner, button, card, message, properties } from "./components.js";
+import { openDialog } from "./dialog.js";
+import { h } from "./dom.js";
+import { format, number, repeatOption, splitList } from "./format.js";
+import { serviceState } from "./labels.js";
+import { shareLink } from "./share_pages.js";
+import { volumeRequest } from "./volume_dialogs.js";
+
+const _ = cockpit.gettext;
+
+export const isMounted = volume => Boolean(volume.service?.mount_point);
+
+/** The properties that all kinds of services have. */
+export const serviceProperties = ({ service }) => service ? [
+    [_("State"), badge(serviceState(service))],
+    [_("Clients"), (service.address || service.kind === "iscsi") && number(service.clients)],
+] : [];
+
+export const serviceProblem = ({ service }) =>
+    service?.problem && banner("bad", serviceState(service)[0], h("p", null, message(service.problem)));
+
+export function serviceCard(volume) {
+    const { service } = volume;
+    if (!service) {
+        return card(_("Mounted services"), { key: "service", actions: button(_("Set up"), () => configure(volume)) },
+            h("p", { class: "note" }, _("The volume's host can mount it, and run services that follow it on failover.")));
+    }
+    const isShare = service.kind === "share";
+    const actions = !isShare && [
+        button(_("Settings"), () => configure(volume)),
+        button(_("Stop services"), () => stop(volume), { kind: "danger" }),
+    ];
+    return card(isShare ? _("Share") : _("Mounted services"), { key: "service", actions },
+        serviceProblem(volume),
+        properties(
+            [_("Name"), isShare && shareLink(volume.name)],
+            ...serviceProperties(volume),
+            [_("Floating IP address"), service.address],
+            [_("Gateway"), service.gateway],
+            [_("Mount point"), h("code", null, service.mount_point)],
+            [_("Owner"), service.owner],
+            [_("Services"), service.units.map(each => h("div", { key: each }, each))]));
+}
+
+function configure(volume) {
+    const { units = [], address = "", owner = "" } = volume.service ?? {};
+    const settings = values => ({
+        units: splitList(values.units), no_units: units.length > 0 && splitList(values.units).length === 0,
+        address: values.address.trim(), no_address: Boolean(address) && !values.address.trim(),
+        owner: values.owner.trim() === owner ? null : values.owner.trim(), mkfs: values.mkfs,
+    });
+    openDialog({
+        title: format(_("Mounted services of volume $0"), volume.name),
+        button: _("Save"),
+        values: { units: units.join(" "), address, owner, mkfs: false },
+        intro: () => h("p", null, format(
+            _("The host that the volume is attached to mounts it at $0, and then starts the services."),
+            `/srv/vastsky/${volume.name}`)),
+        fields: () => [
+            {
+                name: "units", label: _("Services (optional)"),
+                help: _("systemd units separated by spaces, such as my-db.service. Each host must list them in serve.units."),
+            },
+            {
+                name: "address", label: _("Floating IP address (optional)"),
+                help: _("With its prefix length, such as 192.0.2.10/24. The services then have only this address."),
+            },
+            { name: "owner", label: _("Owner (optional)"), help: _("The user who owns the mount point on every host.") },
+            !volume.service && { name: "mkfs", label: _("Create an ext4 file system if the volume is empty"), kind: "checkbox" },
+        ],
+        request: values => ({ ...volumeRequest(volume, "ServeMount"), options: settings(values) }),
+        command: values => ["volume", "serve", volume.name, "--mount", ...mountArguments(settings(values))],
+        success: () => format(_("Saved the services of volume $0"), volume.name),
+    });
+}
+
+const mountArguments = ({ units, no_units, address, no_address, owner, mkfs }) => [
+    repeatOption("--unit", units), no_units && "--no-units", address && ["--address", address],
+    no_address && "--no-address", owner !== null && ["--owner", owner], mkfs && "--mkfs",
+].filter(Boolean).flat();
+
+function stop(volume) {
+    openDialog({
+        title: format(_("Stop the services of volume $0"), volume.name),
+        button: _("Stop services"),
+        dangerous: true,
+        intro: () => h("p", null, _("Clients are disconnected, and the volume is unmounted. Its data is kept.")),
+        request: () => volumeRequest(volume, "StopServing"),
+        command: () => ["volume", "serve", volume.name, "--stop"],
+        success: () => format(_("Stopped the services of volume $0"), volume.name),
+    });
+}

@@ -1,0 +1,202 @@
+// Dialogs that create or change a share and its SMB users.
+
+import * as api from "./api.js";
+import { ROOT } from "./dbus.js";
+import { openDialog } from "./dialog.js";
+import { h } from "./dom.js";
+import { format, number, parseSize, repeatOption } from "./format.js";
+import { dryRun, execute } from "./jobs.js";
+import {
+    NAME, copiesField, headOptions, listHeads, nameError, sizeArgument, sizeField, thinField, volumeRequest,
+} from "./volume_dialogs.js";
+
+const _ = cockpit.gettext;
+const ngettext = cockpit.ngettext;
+
+const NFS_OPTIONS = ["ro", "no_root_squash"];
+const UID = /^\d{1,10}$/;
+
+// NFS networks are typed as for vastskyctl: NETWORK[,OPTION]...
+const nfsEntries = text => text.split(/\s+/).map(each => each.replace(/,$/, "")).filter(Boolean);
+const unknownOption = text =>
+    nfsEntries(text).flatMap(each => each.split(",").slice(1)).find(each => !NFS_OPTIONS.includes(each));
+
+const parseNfs = text => nfsEntries(text).map(each => each.split(",")).map(([network, ...options]) =>
+    ({ network, read_only: options.includes("ro"), root_squash: !options.includes("no_root_squash") }));
+
+const nfsText = ({ network, read_only, root_squash }) =>
+    [network, read_only && "ro", !root_squash && "no_root_squash"].filter(Boolean).join(",");
+
+const accessFields = ({ nfs }) => [
+    {
+        name: "address", label: _("Floating IP address"),
+        help: _("An unused address that clients connect to, with its prefix length, such as 192.0.2.10/24."),
+    },
+    {
+        name: "nfs", label: _("NFS client networks"),
+        help: _("Separated by spaces, such as 192.0.2.0/24 198.51.100.0/24,ro. Leave it empty for no NFS."),
+        error: unknownOption(nfs) !== undefined &&
+            _("Separate networks by spaces. The options after a comma are ro and no_root_squash."),
+    },
+    { name: "smb", label: _("Serve over SMB"), kind: "checkbox", help: _("Clients log in as one of the share's users.") },
+];
+
+const isAccessValid = ({ address, nfs, smb }) =>
+    address.trim() && (smb || nfsEntries(nfs).length > 0) && unknownOption(nfs) === undefined;
+
+export async function create() {
+    const heads = await listHeads();
+    openDialog({
+        title: _("Create a share"),
+        button: _("Create"),
+        values: { name: "", size: "", address: "", nfs: "", smb: false, head: "", copies: "2", thin: false },
+        intro: () => h("p", null, _("Creates a volume with an ext4 file system, and serves it over NFS, SMB or both.")),
+        fields: values => [
+            { name: "name", label: _("Name"), error: nameError(values.name) },
+            sizeField(values.size),
+            ...accessFields(values),
+            {
+                name: "head", label: _("Host"), kind: "select", options: [["", _("Automatic")], ...headOptions(heads)],
+                help: _("Up to two standby hosts are chosen automatically."),
+            },
+            copiesField(),
+            thinField(),
+        ],
+        valid: values => NAME.test(values.name) && parseSize(values.size) > 0 && isAccessValid(values),
+        request: ({ name, size, address, nfs, smb, head, copies, thin }) => ({
+            object: ROOT, member: "CreateShare", signature: "sts", values: [name, parseSize(size), address.trim()],
+            options: api.compact({ nfs: parseNfs(nfs), smb, head, copies: Number(copies), thin }),
+        }),
+        command: ({ name, size, address, nfs, smb, head, copies, thin }) => [
+            "share", "create", name || "NAME", sizeArgument(size), "--address", address.trim() || "ADDRESS",
+            ...repeatOption("--nfs", nfsEntries(nfs)), ...(smb ? ["--smb"] : []), ...(head ? ["--head", head] : []),
+            ...(copies === "2" ? [] : ["--copies", copies]), ...(thin ? ["--thin"] : []),
+        ],
+        success: ({ name }) => format(_("Created share $0"), name),
+        goTo: ({ name }) => ["shares", name],
+    });
+}
+
+/** Sends only what the user has changed, so that it does not undo another administrator's change. */
+export async function configure(share) {
+    const heads = (await listHeads()).filter(each => each.id !== share.head);
+    const before = {
+        address: share.address, nfs: share.nfs.map(nfsText).join(" "), smb: share.smb, gateway: share.gateway,
+        standby: share.standby,
+    };
+    const changes = values => Object.fromEntries(Object.entries(values)
+        .map(([name, value]) => [name, typeof value === "string" ? value.trim() : value])
+        .filter(([name, value]) => String(value) !== String(before[name])));
+    openDialog({
+        title: format(_("Settings of share $0"), share.name),
+        button: _("Save"),
+        values: before,
+        intro: values => changes(values).address && h("p", null, _("Clients must mount the share again at its new address.")),
+        fields: values => [
+            ...accessFields(values),
+            { name: "gateway", label: _("Gateway (optional)"), help: _("Defaults to the host's gateway in that network.") },
+            heads.length > 0 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: headOptions(heads) },
+        ],
+        valid: values => isAccessValid(values) && Object.keys(changes(values)).length > 0,
+        request: values => {
+            const { nfs, ...others } = changes(values);
+            return { ...volumeRequest(share, "SetShare"), options: { ...others, nfs: nfs === undefined ? null : parseNfs(nfs) } };
+        },
+        command: values => ["share", "set", share.name, ...setArguments(changes(values))],
+        success: () => format(_("Saved the settings of share $0"), share.name),
+    });
+}
+
+const listArguments = (name, values) => values.length ? repeatOption(`--${name}`, values) : [`--no-${name}`];
+
+const setArguments = ({ address, nfs, smb, gateway, standby }) => [
+    address !== undefined && ["--address", address || "ADDRESS"],
+    nfs !== undefined && listArguments("nfs", nfsEntries(nfs)),
+    smb !== undefined && [smb ? "--smb" : "--no-smb"],
+    gateway !== undefined && ["--gateway", gateway],
+    standby !== undefined && listArguments("standby", standby),
+].filter(Boolean).flat();
+
+export function remove(share) {
+    const request = ({ keep }) => volumeRequest(share, keep ? "Unshare" : "DeleteShare");
+    openDialog({
+        title: format(_("Delete share $0"), share.name),
+        button: _("Delete"),
+        dangerous: true,
+        values: { keep: false, confirmation: "" },
+        intro: ({ keep }) => [
+            h("p", null, keep
+                ? _("The share and its users are removed. The volume keeps its data.")
+                : _("The share's files and snapshots are deleted permanently.")),
+            share.clients > 0 && h("p", null, format(ngettext(
+                "$0 client is connected. Unmount the share there first.",
+                "$0 clients are connected. Unmount the share there first.", share.clients), number(share.clients))),
+        ],
+        fields: () => [
+            { name: "keep", label: _("Keep the volume"), kind: "checkbox" },
+            { name: "confirmation", label: format(_("Type $0 to confirm"), share.name) },
+        ],
+        valid: ({ confirmation }) => confirmation === share.name,
+        request,
+        check: values => dryRun(request(values)),
+        command: ({ keep }) => ["share", "delete", share.name, ...(keep ? ["--keep-volume"] : [])],
+        success: () => format(_("Deleted share $0"), share.name),
+        goTo: () => ["shares"],
+    });
+}
+
+export const passwordFields = ({ password, repeated }) => [
+    { name: "password", label: _("Password"), kind: "secret" },
+    {
+        name: "repeated", label: _("Repeat the password"), kind: "secret",
+        error: repeated && !password.startsWith(repeated) && _("The passwords differ."),
+    },
+];
+
+export const isPasswordValid = ({ password, repeated }) => password.trim() && password === repeated;
+
+/** A request with a password takes no idempotency key. */
+const openPasswordDialog = spec => openDialog({
+    ...spec, submit: values => execute(spec.request(values), null, spec.success(values)),
+});
+
+export const addUser = share => openPasswordDialog({
+    title: format(_("Add a user to share $0"), share.name),
+    button: _("Add"),
+    values: { user: "", password: "", repeated: "", uid: "" },
+    intro: () => h("p", null, _("The user exists only in this share, and only for SMB.")),
+    fields: values => [
+        { name: "user", label: _("User name") },
+        ...passwordFields(values),
+        {
+            name: "uid", label: _("User ID (optional)"), help: _("The owner of the user's files, as NFS clients see it."),
+            error: values.uid && !UID.test(values.uid) && _("Enter a number."),
+        },
+    ],
+    valid: values => values.user && isPasswordValid(values) && (!values.uid || UID.test(values.uid)),
+    request: ({ user, password, uid }) =>
+        ({ ...volumeRequest(share, "AddShareUser", "ss", [user, password]), options: { uid: uid ? Number(uid) : null } }),
+    command: ({ user, uid }) => ["share", "user", "add", share.name, user || "USER", ...(uid ? ["--uid", uid] : [])],
+    success: ({ user }) => format(_("Added user $0"), user),
+});
+
+export const setPassword = (share, user) => openPasswordDialog({
+    title: format(_("Change the password of $0"), user),
+    button: _("Change"),
+    values: { password: "", repeated: "" },
+    fields: passwordFields,
+    valid: isPasswordValid,
+    request: ({ password }) => volumeRequest(share, "SetSharePassword", "ss", [user, password]),
+    command: () => ["share", "user", "password", share.name, user],
+    success: () => format(_("Changed the password of $0"), user),
+});
+
+export const removeUser = (share, user) => openDialog({
+    title: format(_("Remove user $0"), user),
+    button: _("Remove"),
+    dangerous: true,
+    intro: () => h("p", null, _("The user can no longer log in. The user's files are kept.")),
+    request: () => volumeRequest(share, "RemoveShareUser", "s", [user]),
+    command: () => ["share", "user", "remove", share.name, user],
+    success: () => format(_("Removed user $0"), user),
+});

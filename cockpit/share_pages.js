@@ -1,0 +1,117 @@
+// The Shares page, and the page of one share.
+
+import * as api from "./api.js";
+import {
+    badge, banner, button, card, code, commaList, hostLink, link, message, note, pager, properties, rowButton,
+    upgradeBanner, volumeLink,
+} from "./components.js";
+import { withErrorReport } from "./dialog.js";
+import { h } from "./dom.js";
+import { eventsCard, loadRecentEvents } from "./events_page.js";
+import { format, number, size } from "./format.js";
+import { jobsCard } from "./job_list.js";
+import { serviceState, shareHealth } from "./labels.js";
+import * as dialogs from "./share_dialogs.js";
+import { pageSortNote, sortedTable } from "./table.js";
+
+const _ = cockpit.gettext;
+
+export const shareLink = name => link(["shares", name], {}, name);
+
+const ip = share => share.address.split("/")[0];
+const protocols = share => [share.nfs.length > 0 && "NFS", share.smb && "SMB"].filter(Boolean).join(", ");
+
+const COLUMNS = [
+    { title: _("Name"), sortBy: share => share.name, cell: share => shareLink(share.name) },
+    {
+        title: _("State"), sortBy: share => serviceState(share)[0],
+        cell: share => h("div", null,
+            badge(serviceState(share)), share.message && h("div", { class: "note" }, message(share.message))),
+    },
+    { title: _("Address"), sortBy: ip, cell: ip },
+    { title: _("Protocols"), sortBy: protocols, cell: protocols },
+    { title: _("Size"), numeric: true, sortBy: share => share.size_bytes, cell: share => size(share.size_bytes) },
+    { title: _("Clients"), numeric: true, sortBy: share => share.clients, cell: share => number(share.clients) },
+    { title: _("Host"), sortBy: share => share.head, cell: share => share.head && hostLink(share.head) },
+];
+
+export const loadList = options => api.shares(options.after);
+
+export function viewList({ shares, next }, options) {
+    if (!shares)
+        return upgradeBanner();
+    return card(_("Shares"), { actions: button(_("Create share"), withErrorReport(dialogs.create), { kind: "primary" }) },
+        shares.length === 0
+            ? h("p", null, _("No shares yet. A share serves files over NFS or SMB, at an address that fails over."))
+            : sortedTable({ label: _("Shares"), columns: COLUMNS, rows: shares, key: share => share.id }),
+        pageSortNote(options, next),
+        pager(["shares"], options, next));
+}
+
+export async function loadOne(_options, name) {
+    const [share, jobs] = await Promise.all([api.share(name), api.runningJobs()]);
+    return { share, jobs: jobs.filter(job => job.subject === share.id), events: await loadRecentEvents(share.id) };
+}
+
+export const viewOne = ({ share, jobs, events }) => [
+    summaryCard(share),
+    jobsCard(jobs),
+    mountCard(share),
+    share.nfs.length > 0 && card(_("NFS client networks"), { key: "nfs" },
+        sortedTable({ label: _("NFS client networks"), columns: NFS_COLUMNS, rows: share.nfs, key: each => each.network })),
+    (share.smb || share.users.length > 0) && usersCard(share),
+    eventsCard(events),
+];
+
+function summaryCard(share) {
+    const [state, kind] = serviceState(share);
+    const actions = [
+        button(_("Settings"), withErrorReport(() => dialogs.configure(share))),
+        button(_("Delete"), () => dialogs.remove(share), { kind: "danger" }),
+    ];
+    return card(format(_("Share $0"), share.name), { key: "share", actions },
+        share.message && banner(kind === "good" ? "warning" : kind, kind === "good" ? shareHealth(share)[0] : state,
+            h("p", null, message(share.message))),
+        properties(
+            [_("State"), badge([state, kind])],
+            [_("Floating IP address"), share.address],
+            [_("Gateway"), share.gateway],
+            [_("Protocols"), protocols(share)],
+            [_("Clients"), number(share.clients)],
+            [_("Host"), share.head && hostLink(share.head)],
+            [_("Standby hosts"), share.standby.length ? commaList(share.standby.map(hostLink)) : _("None (no automatic failover)")],
+            [_("Size"), size(share.size_bytes)],
+            [_("Volume"), volumeLink(share.name)]),
+        h("p", { class: "note" }, _("Growth, failover, snapshots and backups are on the volume's page.")));
+}
+
+/** UNC paths cannot contain colons, so Windows has a special name for each IPv6 address. */
+const uncHost = address => address.includes(":") ? `${address.replaceAll(":", "-")}.ipv6-literal.net` : address;
+
+const mountCard = share => card(_("Mount commands"), { key: "mount" }, h("div", { class: "credentials" }, properties(
+    [_("Linux, NFS"), share.nfs_source && code(`mount -t nfs -o hard ${share.nfs_source} /mnt`)],
+    [_("Linux, SMB"), share.smb_source && code(`mount -t cifs -o hard,username=USER ${share.smb_source} /mnt`)],
+    ["Windows", share.smb && code(`net use Z: \\\\${uncHost(ip(share))}\\${share.name} /user:USER`)])));
+
+const NFS_COLUMNS = [
+    { title: _("Network"), cell: each => each.network },
+    { title: _("Access"), cell: each => each.read_only ? _("Read only") : _("Read and write") },
+    { title: _("Root on clients"), cell: each => each.root_squash ? _("Mapped to nobody") : _("Has root's rights") },
+];
+
+function usersCard(share) {
+    const columns = [
+        { title: _("User name"), sortBy: user => user.name, cell: user => user.name },
+        { title: _("User ID"), sortBy: user => user.uid, cell: user => String(user.uid) },
+        {
+            title: "",
+            cell: ({ name }) => h("div", { class: "actions" },
+                rowButton(_("Change password"), name, () => dialogs.setPassword(share, name)),
+                rowButton(_("Remove"), name, () => dialogs.removeUser(share, name), { kind: "danger" })),
+        },
+    ];
+    const add = button(_("Add user"), () => dialogs.addUser(share), { kind: share.users.length ? "" : "primary" });
+    return card(_("SMB users"), { key: "users", actions: add }, share.users.length > 0
+        ? sortedTable({ label: _("SMB users"), columns, rows: share.users, key: user => user.name })
+        : h("p", null, note(_("SMB clients cannot log in until you add a user."))));
+}

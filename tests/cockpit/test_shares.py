@@ -1,0 +1,101 @@
+"""The pages of shares and mounted services, against a simulated cluster."""
+
+import pytest
+
+from tests.cockpit.commands import assert_command
+from tests.cockpit.conftest import Show
+from tests.cockpit.test_flows import create
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.nt_hash import nt_hash
+from vastskyd.simulator.live.host import SimulatedHost
+
+pytestmark = pytest.mark.long
+
+
+def serving(host: SimulatedHost, name: str) -> Serving | None:
+    return host.do(lambda cluster: cluster.members["host1"].manager.records.volume(name).serving)
+
+
+def test_life_of_a_share(host: SimulatedHost, show: Show) -> None:
+    page = show(host).go("shares")
+    page.click("Create share")
+    page.fill("Name", "docs")
+    page.fill("Size", "40M")
+    page.fill("Floating IP address", "10.0.0.50/24")
+    page.fill("NFS client networks", "10.0.0.0/24,10.1.0.0/24")
+    page.shows("Separate networks by spaces")
+    page.fill("NFS client networks", "<b>all</b>")
+    page.find("[role=alert]", "<b>all</b>")
+    page.fill("NFS client networks", "10.0.0.0/24, 10.1.0.0/24,ro")
+    page.field("Serve over SMB").click()
+    assert_command(
+        page,
+        "share create docs 40M --address 10.0.0.50/24 --nfs 10.0.0.0/24 --nfs 10.1.0.0/24,ro --smb",
+    )
+    page.click("Create")
+    page.shows("Share docs", "Serving", "mount -t nfs -o hard 10.0.0.50:/ /mnt")
+    page.shows("//10.0.0.50/docs", r"\\10.0.0.50\docs", "cannot log in until you add a user")
+    page.find("tr", "10.1.0.0/24Read only")
+
+    page.click("Add user")
+    page.fill("User name", "alice")
+    page.fill("Password", "first secret")
+    page.fill("Repeat the password", "first typo")
+    page.shows("The passwords differ")
+    page.fill("Repeat the password", "first secret")
+    page.fill("User ID", "1001")
+    assert_command(page, "share user add docs alice --uid 1001")
+    page.click("Add")
+    page.click("Change password: alice")
+    page.fill("Password", "second secret")
+    page.fill("Repeat the password", "second secret")
+    assert_command(page, "share user password docs alice")
+    page.click("Change")
+    page.click("Settings")
+    (user,) = serving(host, "docs").share.users
+    assert (user.name, user.uid, user.nt_hash) == ("alice", 1001, nt_hash("second secret"))
+
+    page.fill("NFS client networks", " ")
+    page.fill("Gateway", "10.0.0.254")
+    assert_command(page, "share set docs --no-nfs --gateway 10.0.0.254")
+    page.click("Save")
+    page.hides("mount -t nfs")
+    page.click("Remove: alice")
+    assert_command(page, "share user remove docs alice")
+    page.click("Remove")
+    page.shows("cannot log in until you add a user", "10.0.0.254")
+
+    page.click("docs", css="dd a")
+    page.shows("Volume docs", "/srv/vastsky/docs")
+    page.hides("iSCSI export")
+    page.click("docs", css="dd a")
+    page.click("Delete")
+    page.fill("Type docs to confirm", "docs")
+    assert_command(page, "share delete docs")
+    page.click("Delete")
+    page.shows("No shares yet")
+    ask = requests.ListVolumes(), views.VolumeList
+    page.until("the volume is deleted", lambda: not host.do(lambda c: c.ask(*ask)).volumes)
+
+
+def test_mounted_services_on_the_volume_page(host: SimulatedHost, show: Show) -> None:
+    host.do(create("db", attached="host1"))
+    page = show(host).go("volumes/db")
+    page.click("Set up")
+    page.fill("Floating IP address", "10.0.0.51/24")
+    page.fill("Owner", "postgres")
+    page.field("Create an ext4").click()
+    assert_command(page, "volume serve db --mount --address 10.0.0.51/24 --owner postgres --mkfs")
+    page.click("Save")
+    page.shows("Serving", "/srv/vastsky/db", "10.0.0.51/24", "postgres")
+    page.click("Settings")
+    page.fill("Floating IP address", " ")
+    assert_command(page, "volume serve db --mount --no-address")
+    page.click("Save")
+    page.hides("10.0.0.51/24", css="dl")
+    assert serving(host, "db").mount.owner == "postgres"
+    page.click("Stop services")
+    page.click("Stop services")
+    page.shows("Set up", "iSCSI export")
+    assert serving(host, "db") is None
