@@ -168,6 +168,7 @@ def test_the_request_of_each_command(
     assert cluster.wanted[0] == request_
 
 
+PASSWORD_FILE = os.path.join(os.path.dirname(__file__), "password.txt")
 DRY_RUNS = [
     ["volume", "create", "data", "1G", "--attach"], ["volume", "attach", "data", "m1"],
     ["volume", "detach", "data"], ["volume", "scrub", "data"], ["volume", "delete", "data"],
@@ -188,6 +189,10 @@ DRY_RUNS = [
     ["share", "adopt", "data", "--address", "192.0.2.10/24", "--smb"],
     ["share", "set", "data", "--smb"], ["share", "delete", "data"],
     ["share", "user", "remove", "data", "alice"],
+    ["backup", "target", "add", "nas", "/mnt", "--password-file", PASSWORD_FILE],
+    ["backup", "target", "remove", "nas"], ["backup", "create", "data"],
+    ["backup", "schedule", "data", "--every", "1d"], ["backup", "verify", "data"],
+    ["backup", "restore", "data", "new"], ["backup", "delete", "data@1"],
     ["job", "cancel", "j1"], ["cluster", "set", "--copies-apart", "host"], ["cluster", "renew-ca"],
 ]  # fmt: skip
 
@@ -228,12 +233,13 @@ def test_several_requests_have_different_keys(run: Run, cluster: FakeCluster) ->
 
 
 def _asks(arguments: list[str]) -> bool:
-    return any("--yes" in param.opts for param in _command(tuple(arguments[:2])).params)
+    path = next(each for each in _commands(main) if tuple(arguments[: len(each)]) == each)
+    return any("--yes" in param.opts for param in _command(path).params)
 
 
 def test_every_change_has_a_dry_run() -> None:
     others = {("cluster", "init"), ("cluster", "token"), ("join",), ("cluster", "recover"),
-              ("cluster", "backup"), ("cluster", "restore"),
+              ("cluster", "backup"), ("cluster", "restore"), ("backup", "extract"),
               ("volume", "take"), ("volume", "leave"), ("volume", "import")}  # fmt: skip
     reads = {"status", "top", "list", "show", "explain", "wait", "events", "changes", "export"}
     acts = {path for path in _commands(main) if path[-1] not in reads}
@@ -700,7 +706,7 @@ def test_the_token_in_the_example_has_the_right_prefix() -> None:
 @pytest.mark.parametrize(
     ("arguments", "loaded"),
     [
-        (["--help"], ["vastskyd.cli.commands.volume.group"]),
+        (["--help"], ["vastskyd.cli.commands.volume.group", "vastskyd.cli.commands.backup.group"]),
         (["status", "--help"], []),
         (["status", "--json"], ["jeepney"]),
     ],
@@ -711,6 +717,7 @@ def test_slow_modules_are_loaded_only_when_needed(
     program = (
         "import sys; from vastskyd.cli.main import main\n"
         "slow = ('asyncio', 'dbus_next', 'jeepney', 'rich', 'vastskyd.cli.commands.volume.group')\n"
+        "slow += ('vastskyd.backups', 'vastskyd.cli.commands.backup.group')\n"
         "try: main(sys.argv[1:])\n"
         "finally: print(*(m for m in slow if m in sys.modules), file=sys.stderr)"
     )
@@ -721,7 +728,8 @@ def test_slow_modules_are_loaded_only_when_needed(
 
 
 # config show reads files, and job wait ends with the job.
-WITHOUT_WATCH = {("config", "show"), ("job", "wait"), *WITHOUT_JSON}
+# `backup list` reads its targets, which is slow and may cost money.
+WITHOUT_WATCH = {("config", "show"), ("job", "wait"), ("backup", "list"), *WITHOUT_JSON}
 
 
 @pytest.mark.parametrize("path", sorted(set(_commands(main)) - WITHOUT_WATCH), ids=" ".join)

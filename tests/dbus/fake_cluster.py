@@ -6,6 +6,7 @@ from typing import TypeVar
 
 import msgspec
 
+from tests.dbus.fake_backups import FIRST, NAS, SECOND
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import page
@@ -210,6 +211,8 @@ class FakeCluster:
         self.events = EVENTS
         self.volumes: tuple[views.VolumeView, ...] = VOLUMES
         self.share = SHARE
+        self.targets: tuple[views.BackupTargetView, ...] = (NAS,)
+        self.backups: tuple[views.VolumeBackup, ...] = (FIRST, SECOND)
         self.ranges = CHANGES
         self.recovery = RECOVERY
         self.gate: asyncio.Event | None = None
@@ -303,8 +306,8 @@ class FakeCluster:
             requests.UnshareVolume: requests.Done,
             requests.RemoveBackupTarget: requests.Done,
             requests.SetBackupSchedule: requests.Done,
-            requests.ListBackupTargets: lambda: views.BackupTargetList(targets=()),
-            requests.ListBackups: lambda: views.VolumeBackupList(backups=()),
+            requests.ListBackupTargets: lambda: views.BackupTargetList(targets=self.targets),
+            requests.ListBackups: lambda: views.VolumeBackupList(backups=self.backups),
             requests.SetVolumeTransport: requests.Done,
             requests.DeleteSnapshot: requests.Done,
             requests.RollBackVolume: requests.Done,

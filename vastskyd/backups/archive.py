@@ -65,5 +65,5 @@ def _exactly(read: Read, length: int) -> bytes:
 def _damaged(reason: str) -> DamagedError:
     return DamagedError(
         f"the backup is damaged: {reason}",
-        hint="restore another backup, and run `vastskyctl backup verify`",
+        hint="restore another backup, and run `vastskyctl backup verify VOLUME`",
     )

@@ -38,7 +38,7 @@ class _Cause(NamedTuple):
     hint: str
 
 
-_REPAIR: Final = "`vastskyctl backup verify --repair` removes damaged data; then create a backup"
+_REPAIR: Final = "run `vastskyctl backup verify VOLUME --repair`, and then create a backup"
 _UNREACHABLE: Final = _Cause(
     r"connection (refused|reset|closed|lost|timed out)|no route to host|network is unreachable"
     r"|no such host|could not resolve|dial tcp|timeout|ssh command exited|host is down"

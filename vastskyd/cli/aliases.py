@@ -21,13 +21,17 @@ _BY_GROUP = {
     },
     "share": {"add": "create", "new": "create", "rm": "delete", "remove": "delete"},
     "user": {"create": "add", "rm": "remove", "delete": "remove", "passwd": "password"},
+    "backup": {"new": "create", "rm": "delete", "remove": "delete", "check": "verify"},
+    "target": {"create": "add", "new": "add", "rm": "remove", "delete": "remove"},
     "disk": {"enroll": "enrol", "add": "enrol", "rm": "retire", "remove": "retire"},
     "node": {"rm": "remove", "delete": "remove"},
     "job": {"stop": "cancel", "abort": "cancel"},
     "cluster": {"create": "init", "new": "init"},
 }
 # Top-level aliases of groups. Without a subcommand they mean `list`.
-_PLURALS = {f"{name}s": name for name in ("volume", "snapshot", "share", "disk", "node", "job")}
+_PLURALS = {
+    f"{name}s": name for name in ("volume", "snapshot", "share", "backup", "disk", "node", "job")
+}
 
 # Explanations for commands that do not exist.
 _ABSENT = {
@@ -48,6 +52,11 @@ _ABSENT = {
         **dict.fromkeys(("grow", "resize"), "use `vastskyctl volume grow NAME SIZE`"),
         "failover": "use `vastskyctl volume failover NAME`",
         "rename": "use `vastskyctl volume rename NAME NEW`",
+    },
+    "backup": {
+        "cancel": "find its job with `vastskyctl job list --running`, then use"
+        " `vastskyctl job cancel ID`",
+        "cluster": "use `vastskyctl cluster backup DIRECTORY`",
     },
     "node": {
         "add": "create a token with `vastskyctl cluster token`, then run `vastskyctl join TOKEN`"

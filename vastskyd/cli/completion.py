@@ -91,6 +91,18 @@ def share_user_names(ctx: click.Context, param: click.Parameter, incomplete: str
     return _matching((user.name for user in users), ctx, param, incomplete)
 
 
+def _backup_targets() -> list[str]:
+    answer = _ask(requests.ListBackupTargets(), views.BackupTargetList)
+    return [target.name for target in answer.targets] if answer else []
+
+
+def _latest_backups() -> list[str]:
+    """Returns only the backups that the manager knows, because listing a target is too slow."""
+    answer = _ask(requests.ListVolumes(with_backups=True, brief=True), views.VolumeList)
+    statuses = [each for volume in answer.volumes for each in volume.backups] if answer else []
+    return sorted({each.last_backup for each in statuses if each.last_backup})
+
+
 def _nodes() -> list[str]:
     answer = _ask(requests.ListNodes(), views.NodeList)
     return [str(node.id) for node in answer.nodes] if answer else []
@@ -181,6 +193,8 @@ def disks_to_enrol(ctx: click.Context, param: click.Parameter, incomplete: str) 
 volume_names = _completer(_volumes)
 snapshot_names = _completer(_snapshots)
 share_names = _completer(_shares)
+backup_names = _completer(_latest_backups)
+backup_target_names = _completer(_backup_targets)
 node_names = _completer(_nodes)
 head_names = _completer(_heads)
 job_ids = _completer(lambda: _jobs(running=False))

@@ -12,7 +12,7 @@ import msgspec
 from vastskyd.cli.batch import Batch
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.errors import DeniedError, UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
@@ -24,6 +24,7 @@ WAIT_S = 20.0  # the manager answers earlier if the job has changed
 QUICK_S = 0.5  # no progress bar for shorter jobs
 PAUSE_S = 0.2
 RECONNECT_S = 60.0  # long enough for the manager or vastskyd to restart
+_BACKUP_KINDS = (JobKind.TARGET, JobKind.BACKUP, JobKind.RESTORE, JobKind.VERIFY, JobKind.PRUNE)
 
 
 def start_job(
@@ -199,6 +200,8 @@ def wait_visibly(client: "Client", job: Job, *, as_json: bool, running: Sequence
         for each in running or (job,):
             text = f"job {each.id} continues; to wait for it: `vastskyctl job wait {each.id}`"
             say(text, err=True)
+            if each.kind in _BACKUP_KINDS:
+                say(f"to stop it: `vastskyctl job cancel {each.id}`", err=True)
         raise
 
 

@@ -41,11 +41,19 @@ def secret_from(file: str | None, what: str, *, confirm: bool = False) -> str:
     return read_secret(file or STDIN, what)
 
 
-def ask_secret(what: str, *, confirm: bool = False) -> str:
-    """Prompts without echo; twice if `confirm`."""
-    prompt = what[0].upper() + what[1:]
-    typed: str = click.prompt(prompt, hide_input=True, confirmation_prompt=confirm, err=True)
-    return _only_line(typed, f"the {what}")
+def ask_secret(what: str, *, confirm: bool = False, optional: bool = False) -> str:
+    """Prompts without echo; twice if `confirm`. An `optional` secret may be empty."""
+    while True:
+        typed = _prompt(what[0].upper() + what[1:], "" if optional else None)
+        if not typed:
+            return ""
+        if not confirm or typed == _prompt("Repeat it", None):
+            return _only_line(typed, f"the {what}")
+        click.echo("The two entries differ. Try again.", err=True)
+
+
+def _prompt(text: str, default: str | None) -> str:
+    return str(click.prompt(text, default, hide_input=True, show_default=False, err=True))
 
 
 def read_secret(file: str, what: str) -> str:

@@ -19,8 +19,8 @@ _GAP = 2  # spaces between columns
 _COLOURS = {
     "green": "ok online redundant in-sync done attached available passed serving",
     "yellow": "degraded rebuilding behind joining enrolling draining retiring creating fencing"
-    " attaching detaching unfenced running starting warning unknown",
-    "red": "critical unreachable failed failing stalled unavailable error",
+    " attaching detaching unfenced running starting warning unknown late",
+    "red": "critical unreachable failed failing stalled unavailable error damaged",
 }
 _COLOUR_OF = {word: colour for colour, words in _COLOURS.items() for word in words.split()}
 
@@ -116,6 +116,13 @@ def require_terminal() -> None:
 
 def format_time(time_s: float) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(time_s)) if time_s else ""
+
+
+def format_interval(duration_s: float) -> str:
+    """Formats a duration exactly, in the syntax that options accept."""
+    units = {"d": 86400, "h": 3600, "m": 60}
+    name, unit_s = next(((n, u) for n, u in units.items() if duration_s % u == 0), ("s", 1))
+    return f"{duration_s / unit_s:g}{name}"
 
 
 def format_share(done_bytes: int, total_bytes: int) -> str:

@@ -2,9 +2,11 @@
 
 from collections.abc import Iterable
 
+from vastskyd.cli.output.backup import backup_properties
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import (
     columns,
+    format_interval,
     format_share,
     format_time,
     heading,
@@ -54,6 +56,7 @@ def show_volume(view: views.VolumeView) -> None:
             *service_properties(view),
             ("Scrubbed", _scrubbed(view.scrubbed) if view.copies > 1 else ""),
             ("Snapshots", _schedule(view)),
+            *backup_properties(view),
             ("Space used", _space_used(view)),
             ("Message", view.message),
         )
@@ -95,14 +98,7 @@ def print_snapshots(snapshots: Iterable[tuple[str, views.SnapshotView]]) -> None
 def _schedule(view: views.VolumeView) -> str:
     if not view.snapshot_every_s:
         return ""
-    return f"every {_interval(view.snapshot_every_s)}, keeping the last {view.snapshot_keep}"
-
-
-def _interval(duration_s: float) -> str:
-    """Formats a duration exactly, in the syntax that options accept."""
-    units = {"d": 86400, "h": 3600, "m": 60}
-    name, unit_s = next(((n, u) for n, u in units.items() if duration_s % u == 0), ("s", 1))
-    return f"{duration_s / unit_s:g}{name}"
+    return f"every {format_interval(view.snapshot_every_s)}, keeping the last {view.snapshot_keep}"
 
 
 def _space_used(view: views.VolumeView) -> str:

@@ -8,6 +8,7 @@ from vastskyd.manager.derived.backup_views import backup_statuses
 from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.rules.copy_changes import change_note
+from vastskyd.manager.state.backups import volumes_with_plans
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.pools import is_thin, pool_report
@@ -59,12 +60,14 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
         context.records.node(request.head)
     part = request.match.casefold()
     unwell = _unwell(context) if request.unwell else None
+    backed_up = {v.id for v in volumes_with_plans(context)} if request.with_backups else None
     by_attachment = request.attached or request.detached or request.head
     attached = _attached(context, request.head) if by_attachment else set[VolumeId]()
 
     def is_wanted(name: str, volume: VolumeId) -> bool:
         return (
             part in name.casefold()
+            and (backed_up is None or volume in backed_up)
             and (unwell is None or volume in unwell)
             and (not by_attachment or (volume in attached) != request.detached)
         )

@@ -43,7 +43,7 @@ def backup(target: str, keep: int | None, config: Path | None, as_json: bool) ->
 
     Run this as root on the manager; vastskyd need not be running. In a DIRECTORY, the file gets a
     timestamped name. With -, the backup is written to standard output. It contains the CA's private
-    key: keep it secret, and store it on another host. Volume data is not included.
+    key: keep it secret, and store it on another host. For volume data, see `backup create`.
 
     \b
     Examples:

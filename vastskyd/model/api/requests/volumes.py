@@ -42,6 +42,7 @@ class ListVolumes(Paged):
         "brief": 1,
         "sort": 2,
         "descending": 2,
+        "with_backups": 2,
     }
 
     volume: str = ""
@@ -64,6 +65,8 @@ class ListVolumes(Paged):
     """The sort key; `health` sorts the worst first. API: Excludes `unwell_first`."""
     descending: bool = False
     """Reverse the sort order."""
+    with_backups: bool = False
+    """List only volumes that have a backup schedule or result."""
 
 
 class CountVolumes(UserRequest):

@@ -1,0 +1,116 @@
+"""Defines `vastskyctl backup extract`, which reads a target without vastskyd."""
+
+import os
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from vastskyd.cli.commands.backup.access import AccessOptions, access_options
+from vastskyd.cli.commands.backup.arguments import backup_name
+from vastskyd.cli.options import json_option, not_empty, option
+from vastskyd.cli.output.backup import print_backups
+from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.watch import print_answer
+from vastskyd.cli.secrets import secret_from
+from vastskyd.model.api import views
+from vastskyd.model.errors import ExistsError
+from vastskyd.model.units import format_size
+
+if TYPE_CHECKING:
+    from vastskyd.backups.target import Target
+    from vastskyd.backups.values import Backup
+
+
+@click.command()
+@click.argument("url", callback=not_empty, type=click.Path(readable=False))
+@click.argument("name", metavar="[VOLUME[@TIME]", required=False, callback=backup_name)
+@click.argument("file", metavar="FILE]", required=False, callback=not_empty,
+                type=click.Path(readable=False))  # fmt: skip
+@option("--list", "list_only", is_flag=True, help="List the target's backups instead.")
+@access_options
+@json_option
+def extract(
+    url: str,
+    name: str | None,
+    file: str | None,
+    list_only: bool,
+    access: AccessOptions,
+    as_json: bool,
+) -> None:
+    """Write a backup to a new image file, without a cluster.
+
+    This needs only restic(1), read access to the target, and its password; neither root nor
+    vastskyd. URL and the credentials are those of `backup target add`. Without @TIME, the latest
+    backup is extracted. FILE is a sparse raw image.
+
+    \b
+    Examples:
+      vastskyctl backup extract /mnt/nas/vastsky --list
+      vastskyctl backup extract /mnt/nas/vastsky data@20261225-020000 data.img
+
+    With --json: VolumeBackup; VolumeBackupList with --list.
+    """
+    if list_only and not name:
+        found = _list(_open(url, access), url)
+        print_answer(lambda: found, print_backups, as_json=as_json)
+        return
+    if list_only or not name or not file:
+        raise click.UsageError("give either a backup and a file, or --list")
+    if file == "-":
+        raise click.UsageError("the image is sparse, so it cannot be written to standard output")
+    if os.path.lexists(file):
+        raise ExistsError(f"{file} already exists", hint="give the name of a new file")
+    target = _open(url, access)
+    backup = target.find(name)
+    with _progress(f"extract {backup.name}", visible=not as_json and sys.stderr.isatty()) as show:
+        target.extract(backup, Path(file), show)
+    if as_json:
+        print_json(_view(backup, url))
+    else:
+        say(f"extracted {backup.name} to {file} ({format_size(backup.size_bytes)})")
+
+
+def _open(url: str, access: AccessOptions) -> "Target":
+    from vastskyd.backups.target import Target  # noqa: PLC0415 - only this command needs it
+
+    if ":" not in url.partition("/")[0]:
+        url = os.path.abspath(url)
+    return Target(access.read(url, partial(secret_from, access.password_file, "backup password")))
+
+
+def _list(target: "Target", url: str) -> views.VolumeBackupList:
+    volumes = target.volumes()
+    backups = (
+        each for id_ in sorted(volumes, key=volumes.__getitem__) for each in target.backups(id_)
+    )
+    return views.VolumeBackupList(backups=tuple(_view(each, url) for each in backups))
+
+
+def _view(backup: "Backup", url: str) -> views.VolumeBackup:
+    return views.VolumeBackup(
+        name=backup.name,
+        id=backup.id,
+        target=url,
+        volume=backup.volume,
+        volume_id=backup.volume_id,
+        size_bytes=backup.size_bytes,
+        added_bytes=backup.added_bytes,
+        made_s=backup.made_s,
+        scheduled=backup.scheduled,
+    )
+
+
+@contextmanager
+def _progress(text: str, *, visible: bool) -> Iterator[Callable[[int, int], None] | None]:
+    if not visible:
+        yield None
+        return
+    from vastskyd.cli.output.progress_bar import JobBar  # noqa: PLC0415 - rich is slow to load
+
+    with JobBar() as bar:
+        yield partial(bar.count, text)

@@ -1,0 +1,270 @@
+"""Defines `vastskyctl backup`, and its commands that create, list and restore backups."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+import click
+
+from vastskyd.cli.aliases import group
+from vastskyd.cli.batch import Batch
+from vastskyd.cli.commands.backup.arguments import (
+    backup_name,
+    from_option,
+    target_option,
+    to_option,
+    volume_argument,
+    volumes_argument,
+)
+from vastskyd.cli.commands.backup.extract import extract
+from vastskyd.cli.commands.backup.schedule import schedule
+from vastskyd.cli.commands.backup.target import ask_targets
+from vastskyd.cli.commands.backup.target import target as target_group
+from vastskyd.cli.commands.volume.local_attach import ask_volume
+from vastskyd.cli.completion import backup_names, head_names
+from vastskyd.cli.connect import connect
+from vastskyd.cli.job_wait import check_request, start_job, start_jobs
+from vastskyd.cli.options import (
+    RequestOptions,
+    change_options,
+    json_option,
+    no_wait_option,
+    not_empty,
+    option,
+    yes_option,
+)
+from vastskyd.cli.output.backup import print_backups, print_statuses
+from vastskyd.cli.output.text import print_json, require_terminal, say
+from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.records import COPIES_MAX
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
+
+
+@group
+def backup() -> None:
+    """Back up volumes to a folder, S3 or SFTP, and restore them.
+
+    Backups are encrypted, and named VOLUME@TIME with the time in UTC. Start with `backup target
+    add`. They hold volume data only: `cluster backup` saves the manager's database and keys.
+    """
+
+
+backup.add_command(target_group)
+backup.add_command(schedule)
+backup.add_command(extract)
+
+
+@backup.command()
+@volumes_argument()
+@to_option
+@change_options
+@no_wait_option
+@json_option
+def create(
+    volumes: tuple[str, ...],
+    target: str | None,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Back up one or more volumes now.
+
+    The volumes may be in use or detached. After the first backup to a target, only changed blocks
+    are read, but each backup can be restored and deleted independently of the others.
+
+    \b
+    Examples:
+      vastskyctl backup create data
+      vastskyctl backup create data mail --to nas
+
+    With --json: Job; JobList for several volumes.
+    \f
+    The volume's head reads a snapshot, which it keeps as the base of the next backup. A head runs
+    one backup job at a time. After Ctrl-C the job continues; `job cancel` stops it.
+    """
+    changes = {name: requests.CreateBackup(volume=name, target=target or "") for name in volumes}
+    with connect() as client:
+        start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)
+
+
+@backup.command("list")
+@volume_argument(required=False)
+@target_option("--from", "all targets")
+@json_option
+def list_(volume: str | None, target: str | None, as_json: bool) -> None:
+    """List the backups of a volume, or of all volumes.
+
+    The list is read from the targets, so it includes the backups of deleted volumes and of other
+    clusters. ADDED is the space that a backup added to its target.
+
+    \b
+    Examples:
+      vastskyctl backup list
+      vastskyctl backup list data --from nas
+
+    With --json: VolumeBackupList.
+    """
+    with connect() as client:
+        names = (target,) if target else tuple(each.name for each in ask_targets(client).targets)
+        batch = Batch(names)
+        pages = batch.each(names, partial(_ask_backups, client, volume or ""))
+    found = views.VolumeBackupList(backups=sum(pages.values(), ()))
+    if as_json:
+        print_json(found)
+    else:
+        print_backups(found)
+        if not names:
+            say("there is no backup target: `vastskyctl backup target add NAME URL`", err=True)
+    batch.end("the backups on the other targets are listed")
+
+
+def _ask_backups(client: "Client", volume: str, target: str) -> tuple[views.VolumeBackup, ...]:
+    request = requests.ListBackups(target=target, volume=volume)
+    return client.ask(request, views.VolumeBackupList).backups
+
+
+@backup.command()
+@volumes_argument(required=False)
+@watch_option
+@json_option
+def status(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
+    """Show the backup schedules and the last results, without contacting the targets.
+
+    \b
+    Example:
+      vastskyctl backup status
+
+    With --json: VolumeList, of the volumes that have backups or are named.
+    """
+    with connect() as client:
+        ask = partial(_ask_volumes, client, volumes)
+        print_answer(ask, print_statuses, as_json=as_json, watch=watch)
+
+
+def _ask_volumes(client: "Client", names: tuple[str, ...]) -> views.VolumeList:
+    if names:
+        return views.VolumeList(volumes=tuple(dict.fromkeys(ask_volume(client, n) for n in names)))
+    return client.ask(requests.ListVolumes(with_backups=True), views.VolumeList)
+
+
+@backup.command()
+@volumes_argument()
+@target_option("--from", "the volume's or the cluster's only target")
+@option("--repair", field=requests.VerifyBackups.repair, is_flag=True)
+@change_options
+@no_wait_option
+@json_option
+def verify(
+    volumes: tuple[str, ...],
+    target: str | None,
+    repair: bool,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Read all backups of one or more volumes, and check them for damage.
+
+    VOLUME is a name or an id, and need not exist in this cluster.
+
+    \b
+    Examples:
+      vastskyctl backup verify data
+      vastskyctl backup verify data --from nas --repair
+
+    With --json: Job; JobList for several volumes.
+    """
+    changes = {
+        name: requests.VerifyBackups(volume=name, target=target or "", repair=repair)
+        for name in volumes
+    }
+    with connect() as client:
+        start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)
+
+
+@backup.command()
+@click.argument("name", metavar="VOLUME[@TIME]", callback=backup_name, shell_complete=backup_names)
+@click.argument("new", callback=not_empty)
+@from_option
+@option("--copies", field=requests.RestoreBackup.copies, type=click.IntRange(1, COPIES_MAX),
+        metavar="N", default_text="same as the original")  # fmt: skip
+@option("--head", field=requests.RestoreBackup.head, metavar="HEAD", callback=not_empty,
+        shell_complete=head_names, default_text="any head")  # fmt: skip
+@change_options
+@no_wait_option
+@json_option
+def restore(
+    name: str,
+    new: str,
+    target: str | None,
+    copies: int | None,
+    head: str | None,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Restore a backup to the new volume NEW.
+
+    Without @TIME, the latest backup is restored. No existing volume is changed. NEW can be attached
+    when the job has completed, and is deleted if the job fails or is cancelled.
+
+    \b
+    Examples:
+      vastskyctl backup restore data restored
+      vastskyctl backup restore data@20261225-020000 restored --from nas
+
+    With --json: Job.
+    \f
+    If several volumes on the target had the same name, give the volume's id as VOLUME. To restore
+    the manager's database instead, see `cluster restore`.
+    """
+    request = requests.RestoreBackup(
+        backup=name, name=new, target=target or "", copies=copies or 0, head=head or ""
+    )
+    with connect() as client:
+        start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+
+
+@backup.command()
+@click.argument("names", nargs=-1, required=True, metavar="VOLUME@TIME...", callback=backup_name,
+                shell_complete=backup_names)  # fmt: skip
+@from_option
+@yes_option
+@change_options
+@no_wait_option
+@json_option
+def delete(
+    names: tuple[str, ...],
+    target: str | None,
+    yes: bool,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Delete backups from their target.
+
+    The volume's other backups remain complete.
+
+    \b
+    Example:
+      vastskyctl backup delete data@20261225-020000
+
+    With --json: Job; JobList for several backups.
+    """
+    for name in names:
+        if "@" not in name:
+            raise click.UsageError(f"write VOLUME@TIME; see `vastskyctl backup list {name}`")
+    changes = options.apply_each(
+        {name: requests.DeleteBackup(backup=name, target=target or "") for name in names}
+    )
+    confirmed = yes or options.dry_run
+    if not confirmed:
+        require_terminal()
+    with connect() as client:
+        if not confirmed:
+            for request in changes.values():
+                check_request(client, request)
+            plural = "s" * (len(changes) > 1)
+            click.confirm(f"Delete backup{plural} {', '.join(changes)} permanently?", abort=True)
+        start_jobs(client, changes, as_json=as_json, no_wait=no_wait)

@@ -1,0 +1,143 @@
+"""Defines `vastskyctl backup schedule`."""
+
+import os
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+import msgspec
+
+from vastskyd.cli.commands.backup.arguments import to_option, volume_argument
+from vastskyd.cli.commands.volume.local_attach import ask_volume
+from vastskyd.cli.connect import connect
+from vastskyd.cli.job_wait import print_accepted
+from vastskyd.cli.options import (
+    RequestOptions,
+    change_options,
+    json_option,
+    option,
+    optional_duration_s,
+)
+from vastskyd.cli.output.backup import KEEP_MEMBERS, describe_schedule
+from vastskyd.cli.output.text import format_time, print_json, say
+from vastskyd.model.api import requests, views
+from vastskyd.model.errors import InvalidError
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+LOCAL_TIME = "/etc/localtime"
+_SETTINGS = ("every_s", "at", "time_zone", *KEEP_MEMBERS)
+_KEEP_MAX = 10_000
+
+
+def _keep_options(command: F) -> F:
+    for name in reversed(KEEP_MEMBERS):
+        command = option(
+            f"--{name.replace('_', '-')}", field=getattr(requests.SetBackupSchedule, name),
+            type=click.IntRange(0, _KEEP_MAX), metavar="N",
+        )(command)  # fmt: skip
+    return command
+
+
+@click.command()
+@volume_argument()
+@to_option
+@option("--every", "every_s", metavar="TIME", callback=optional_duration_s,
+        help="The interval between backups, such as 6h or 1d; at least 5m.")  # fmt: skip
+@option("--at", field=requests.SetBackupSchedule.at, metavar="HH:MM")
+@option("--time-zone", metavar="ZONE", help="The time zone of --at, such as Europe/Berlin.",
+        default_text="this host's")  # fmt: skip
+@_keep_options
+@option("--off", is_flag=True,
+        help="Remove the schedule, clear the last result and free the base snapshot.")  # fmt: skip
+@change_options
+@json_option
+def schedule(
+    volume: str,
+    target: str | None,
+    off: bool,
+    options: RequestOptions,
+    as_json: bool,
+    **settings: float | str | None,
+) -> None:
+    """Back up a volume regularly, and delete old backups.
+
+    A volume can have one schedule for each target. For an existing schedule, only the given
+    settings change. A scheduled backup is kept if any of the keep options selects it, and all are
+    kept if none is set. Backups from `backup create` are never deleted automatically.
+
+    \b
+    Examples:
+      vastskyctl backup schedule data --every 1d --at 02:00 --keep-daily 7
+      vastskyctl backup schedule data --to cloud --every 6h --keep-last 8
+      vastskyctl backup schedule data --to cloud --off
+
+    With --json: VolumeView.
+    """
+    given: dict[str, Any] = {name: each for name, each in settings.items() if each is not None}
+    if off and given:
+        raise click.UsageError("--off cannot be combined with settings")
+    if not (off or given):
+        raise click.UsageError("use --every to set a schedule; `backup status` shows schedules")
+    request = requests.SetBackupSchedule(volume=volume, target=target or "", every_s=0.0)
+    with connect() as client:
+        if not off and given.get("every_s") != 0:
+            request = _with_settings(client, request, given)
+        client.ask(options.apply(request), requests.Done)
+        if options.dry_run:
+            print_accepted(as_json=as_json)
+            return
+        view = ask_volume(client, volume)
+    if as_json:
+        print_json(view)
+    else:
+        _report(view, request)
+
+
+def _with_settings(
+    client: "Client", request: requests.SetBackupSchedule, given: dict[str, Any]
+) -> requests.SetBackupSchedule:
+    """Returns the request with the given settings, and the current values of the others."""
+    current = _status(ask_volume(client, request.volume), request.target)
+    settings = {name: getattr(current, name) for name in _SETTINGS} | given
+    if not settings["every_s"]:
+        raise InvalidError(
+            f"volume {request.volume} has no backup schedule to change",
+            hint="add --every, or select one of several schedules with --to",
+        )
+    if not settings["at"]:
+        settings["time_zone"] = given.get("time_zone", "")
+    elif not current.at and "time_zone" not in given:
+        settings["time_zone"] = local_time_zone()
+    return msgspec.structs.replace(request, **settings)
+
+
+def _status(view: views.VolumeView, target: str) -> views.BackupStatus:
+    """Returns the status for the target, or for the volume's only target; or an empty one."""
+    found = [each for each in view.backups if target in ("", each.target)]
+    return found[0] if len(found) == 1 else views.BackupStatus(target=target)
+
+
+def local_time_zone() -> str:
+    """Returns the name of the time zone in which this command shows times; empty for UTC."""
+    name = os.environ.get("TZ", LOCAL_TIME).removeprefix(":")
+    if name.startswith("/"):
+        if not os.path.exists(name):
+            return ""
+        _, found, name = os.path.realpath(name).partition("/zoneinfo/")
+        if not found:
+            raise InvalidError("this host's time zone has no name", hint="use --time-zone")
+    return "" if name in ("UTC", "Etc/UTC") else name.removeprefix("posix/")
+
+
+def _report(view: views.VolumeView, request: requests.SetBackupSchedule) -> None:
+    status = _status(view, request.target)
+    if not status.every_s:
+        target = f" for {request.target}" if request.target else ""
+        say(f"volume {view.name} has no backup schedule{target}; its backups were not deleted")
+        return
+    say(f"volume {view.name} is backed up to {status.target} {describe_schedule(status)}")
+    say("a backup is running" if status.job else f"next backup: {format_time(status.next_s)}")

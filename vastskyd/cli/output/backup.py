@@ -1,0 +1,127 @@
+"""Prints backup targets, backups, and the schedules and last results of volumes."""
+
+from collections import defaultdict
+
+from vastskyd.cli.output.table import Column, print_table
+from vastskyd.cli.output.text import format_interval, format_time, paint, print_list
+from vastskyd.model.api import views
+from vastskyd.model.units import format_size
+
+KEEP_MEMBERS = (
+    "keep_last", "keep_hourly", "keep_daily", "keep_weekly", "keep_monthly", "keep_yearly",
+)  # fmt: skip
+
+_VOLUMES_SHOWN = 5
+_TARGET_COLUMNS = (
+    Column("NAME"), Column("URL", least=24), Column("HEAD", spare=2),
+    Column("VOLUMES", spare=1, least=16),
+)  # fmt: skip
+_BACKUP_COLUMNS = (
+    Column("BACKUP"), Column("TARGET"), Column("SIZE"), Column("ADDED", spare=1),
+    Column("CREATOR", spare=3), Column("VERIFIED", spare=2),
+)  # fmt: skip
+_STATUS_COLUMNS = (
+    Column("VOLUME"), Column("TARGET"), Column("STATE"), Column("LAST"), Column("NEXT", spare=1),
+    Column("SCHEDULE", spare=2, least=16),
+)  # fmt: skip
+
+
+def print_targets(found: views.BackupTargetList) -> None:
+    rows = [(each.name, each.url, each.head, _volumes(each)) for each in found.targets]
+    print_table(_TARGET_COLUMNS, rows)
+
+
+def _volumes(target: views.BackupTargetView) -> str:
+    shown = target.volumes[:_VOLUMES_SHOWN]
+    more = target.volume_count - len(shown)
+    return ", ".join(shown) + (f" and {more} more" if more else "")
+
+
+def print_backups(found: views.VolumeBackupList) -> None:
+    """Adds the volume's id if several volumes on a target have had the same name."""
+    ids = defaultdict(set)
+    for each in found.backups:
+        ids[each.target, each.volume].add(each.volume_id)
+    if all(len(each) == 1 for each in ids.values()):
+        print_table(_BACKUP_COLUMNS, [_backup_row(each) for each in found.backups])
+    else:
+        rows = [(*_backup_row(each), each.volume_id) for each in found.backups]
+        print_table((*_BACKUP_COLUMNS, Column("VOLUME-ID")), rows)
+
+
+def _backup_row(backup: views.VolumeBackup) -> tuple[str, ...]:
+    return (
+        backup.name,
+        backup.target,
+        format_size(backup.size_bytes),
+        format_size(backup.added_bytes),
+        "schedule" if backup.scheduled else "",
+        format_time(backup.verified_s),
+    )
+
+
+def print_statuses(found: views.VolumeList) -> None:
+    """Prints a row for each volume and target, and then their errors."""
+    rows, problems = list[tuple[str, ...]](), list[str]()
+    for volume in found.volumes:
+        rows += [(volume.name, *_status_cells(each)) for each in volume.backups]
+        if not volume.backups:
+            rows.append((volume.name, "", "none", "", "", ""))
+        for each in volume.backups:
+            problems += [f"{volume.name} to {each.target}: {text}" for text in _problems(each)]
+    print_table(_STATUS_COLUMNS, rows)
+    print_list("Problems", problems)
+
+
+def _status_cells(status: views.BackupStatus) -> tuple[str, ...]:
+    return (
+        status.target,
+        paint(state(status)),
+        format_time(status.last_success_s),
+        format_time(status.next_s),
+        describe_schedule(status),
+    )
+
+
+def state(status: views.BackupStatus) -> str:
+    """Returns the most important fact about a volume's backups to one target."""
+    facts = {
+        "damaged": status.damage,
+        "running": status.job,
+        "failed": status.failures,
+        "late": status.late,
+        "ok": status.last_backup,
+    }
+    return next((word for word, holds in facts.items() if holds), "pending")
+
+
+def _problems(status: views.BackupStatus) -> list[str]:
+    times = f" {status.failures} times, last" if status.failures > 1 else ""
+    failure = f"failed{times} at {format_time(status.failed_s)}: {status.error}"
+    return [text for text in (status.failures and failure, status.damage) if text]
+
+
+def describe_schedule(status: views.BackupStatus) -> str:
+    """Returns "every 1d at 02:00 UTC, keeping 7 daily", for example; empty without a schedule."""
+    if not status.every_s:
+        return ""
+    at = f" at {status.at} {status.time_zone or 'UTC'}" if status.at else ""
+    counts = ((name.removeprefix("keep_"), getattr(status, name)) for name in KEEP_MEMBERS)
+    kept = [f"the last {n}" if name == "last" else f"{n} {name}" for name, n in counts if n]
+    return f"every {format_interval(status.every_s)}{at}, keeping {', '.join(kept) or 'all'}"
+
+
+def backup_properties(volume: views.VolumeView) -> list[tuple[str, str]]:
+    """Returns the lines of `volume show` about backups."""
+    return [(f"Backup to {each.target}", _summary(each)) for each in volume.backups]
+
+
+def _summary(status: views.BackupStatus) -> str:
+    parts = (
+        paint(state(status)),
+        *_problems(status),
+        status.last_backup and f"last {status.last_backup}",
+        status.next_s and f"next {format_time(status.next_s)}",
+        describe_schedule(status),
+    )
+    return "; ".join(part for part in parts if part)
