@@ -9,10 +9,12 @@ import pytest
 
 from tests.metrics.recording import RULES, Recording, promtool
 from tests.metrics.scraping import Scraper
+from tests.sim import backups, served
 from tests.sim.cluster import SimCluster
 from tests.sim.test_cluster import attached, legs_on, simulate
 from tests.sim.test_recover import lose
 from vastskyd.model.api import requests
+from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import (
     DAY_S,
@@ -178,6 +180,52 @@ def test_unhealthy_disk(fault: dict[str, object], alert: str) -> None:
             setattr(media, name, value)
         await recording.run(5)
         recording.check({1: set(), 5.5: {alert}})
+
+    record(body)
+
+
+@pytest.mark.long
+def test_failing_service() -> None:
+    async def body(cluster: SimCluster, recording: Recording) -> None:
+        await served.mounted(cluster)
+        await recording.run(4)
+        served.kernel_of(cluster, "n2").broken_units.add(served.OTHER_UNIT)
+        await served.serve(cluster, units=(served.OTHER_UNIT,))
+        await recording.run(4)
+        await cluster.detach()
+        await recording.run(4)
+        recording.check({3.5: set(), 7.5: {"VastskyServiceDown"}, 11.5: set()})
+
+    record(body, served.hosts)
+
+
+@pytest.mark.long
+def test_failed_and_damaged_backups() -> None:
+    async def body(cluster: SimCluster, recording: Recording) -> None:
+        target = await backups.prepare(cluster, "h2")
+        await cluster.do(backups.BACK_UP)
+        await recording.run(2)
+        target.error = NoSpaceError("the target is full")
+        await backups.fails(cluster, backups.BACK_UP, "NoSpace")
+        await recording.run(16)
+        target.error = None
+        await cluster.do(backups.BACK_UP)
+        target.damaged.add(cluster.state_of("v").id)
+        await backups.fails(cluster, requests.VerifyBackups(volume="v"), "Damaged")
+        await recording.run(2)
+        recording.check({1.5: set(), 17.5: {"VastskyBackupFailed"}, 19.5: {"VastskyBackupDamaged"}})
+
+    record(body)
+
+
+@pytest.mark.long
+def test_late_backup() -> None:
+    async def body(cluster: SimCluster, recording: Recording) -> None:
+        target = await backups.prepare(cluster, "h2")
+        target.grain_s = 600.0
+        await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=3600.0))
+        await recording.run(68)
+        recording.check({59: set(), 67.5: {"VastskyBackupLate"}})
 
     record(body)
 

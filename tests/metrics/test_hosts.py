@@ -3,6 +3,7 @@
 from tests.metrics.catalogue import BY_HOST, METRICS
 from tests.metrics.recording import promtool
 from tests.metrics.scraping import Scrape, Scraper, get_text
+from tests.sim.backups import BACK_UP, add_target, status_of
 from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.test_cluster import attached, simulate
 from vastskyd.model.api import requests
@@ -12,6 +13,7 @@ from vastskyd.model.protocol.certificates import NoteCertificates, ShownCertific
 from vastskyd.ports.block_counters import BlockCounters
 from vastskyd.simulator.loop import EPOCH_S
 
+INITIATOR = "iqn.2026-01.com.example:client"
 IO = BlockCounters(
     reads=1, read_bytes=4096, read_s=0.5, writes=2, written_bytes=8192, write_s=0.25, in_flight=3,
     busy_s=0.75,
@@ -47,6 +49,9 @@ def test_each_host_serves_what_it_knows() -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, head="h2")
         await cluster.do(requests.CreateSnapshot(volume="v", name="monday"))
+        await add_target(cluster)
+        await cluster.do(BACK_UP)
+        await cluster.ask(requests.ServeVolume(volume="v", initiators=(INITIATOR,)))
         await note_certificates(cluster)
         cluster.world.hosts["s1"].pull("s1-0")
         await cluster.until("it is rebuilt", 30, lambda: len(running(cluster)))
@@ -61,6 +66,9 @@ def test_each_host_serves_what_it_knows() -> None:
         ids = {"volume": "v", "volume_id": volume.id}
         assert of(found["h1"], "vastsky_volume_size_bytes", **ids) == [volume.size_bytes]
         assert of(found["h1"], "vastsky_volume_attached", node="h2", **ids) == [1]
+        success = of(found["h1"], "vastsky_backup_last_success_timestamp_seconds", target="nas")
+        assert success == [(await status_of(cluster)).last_success_s]
+        assert of(found["h1"], "vastsky_service_clients", kind="iscsi", **ids) == [0]
         assert of(found["h1"], "vastsky_disks", state="missing") == [1]
         assert of(found["h2"], "vastsky_volume_written_bytes_total", **ids) == [8192]
         assert of(found["s2"], "vastsky_disk_io_now", disk="/dev/disk/by-id/s2-0") == [3]
