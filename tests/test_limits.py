@@ -18,6 +18,7 @@ from vastskyd.model.cluster.network import ADDRESSES_MAX
 from vastskyd.model.cluster.pools import CLONES_MAX, SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, Layout, LegState
 from vastskyd.model.cluster.shares import NETWORKS_MAX, USERS_MAX
+from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, EXTENTS_MAX
 from vastskyd.model.protocol.certificates import DAY_S, NODE_LIFE_S
@@ -121,7 +122,7 @@ def _extent() -> Record:
     hints = RecoveryMetadata(
         volume_name="database-01", volume_size_bytes=100 * GIB, copies=2, layout=Layout.RAID1,
         segment_length_bytes=64 * GIB, initialised=True, leg_state=LegState.IN_SYNC, segments=2,
-        set_revision=12, legs=(hint, hint),
+        set_revision=12, legs=(hint, hint), settings=VolumeSettings(),
     )  # fmt: skip
     return ExtentSpec(
         id=ExtentId("a" * 16), disk=DiskId("b" * 16), offset_bytes=64 * GIB, length_bytes=64 * GIB,

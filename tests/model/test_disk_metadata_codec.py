@@ -11,6 +11,9 @@ from hypothesis import strategies as st
 from tests.model.strategies import descriptions
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, PoolStep, Snapshot, StepKind
 from vastskyd.model.cluster.records import Encryption, Layout, LegState
+from vastskyd.model.cluster.serving import NfsNetwork, Serving, Share, ShareUser
+from vastskyd.model.cluster.shares import NETWORKS_MAX, USERS_MAX
+from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.errors import DamagedError, InvalidError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk import disk_metadata_codec
@@ -230,7 +233,7 @@ def largest(extents: int) -> DiskDescription:
 def test_maximum_number_of_extents_always_fits() -> None:
     written = msgspec.to_builtins(largest(1).extents[0])
     every = {field.encode_name for field in msgspec.structs.fields(ExtentRecord)}
-    assert written.keys() == every, "members with their defaults take no room"
+    assert written.keys() == every - {"settings"}, "members with their defaults take no room"
     content = encode(largest(EXTENTS_MAX), 2**64 - 1)
     assert len(content) <= SLOT_BYTES
     assert decode(content)[0] == largest(EXTENTS_MAX)
@@ -255,6 +258,21 @@ def test_names_of_snapshots_are_left_out_where_they_do_not_fit() -> None:
 
     assert decode(encode(with_names(1), 1))[0] == with_names(1)
     assert decode(encode(with_names(EXTENTS_MAX), 1))[0] == bare
+
+
+def test_settings_are_left_out_where_they_do_not_fit() -> None:
+    users = tuple(ShareUser(name="u" * 32, uid=2**30, nt_hash="0" * 32) for _ in range(USERS_MAX))
+    networks = (NfsNetwork(network="f" * 43, read_only=True, root_squash=False),) * NETWORKS_MAX
+    serving = Serving(initiators=(), user="", secret="", share=Share(nfs=networks, users=users))
+    settings = VolumeSettings(serving=serving)
+
+    def with_settings(count: int) -> DiskDescription:
+        bare = largest(count)
+        changed = (msgspec.structs.replace(each, settings=settings) for each in bare.extents)
+        return msgspec.structs.replace(bare, extents=tuple(changed))
+
+    assert decode(encode(with_settings(75), 1))[0] == with_settings(75)
+    assert decode(encode(with_settings(EXTENTS_MAX), 1))[0] == largest(EXTENTS_MAX)
 
 
 def test_too_many_extents_are_refused() -> None:

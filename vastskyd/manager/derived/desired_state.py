@@ -30,6 +30,7 @@ from vastskyd.model.cluster.records import (
     Volume,
 )
 from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.cluster.volume_settings import settings_of
 from vastskyd.model.device_names import export_name
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import (
@@ -168,6 +169,7 @@ def _recovery_metadata(
         map_bytes=segment.map_bytes,
         pool=volume.pool if holds_pool(volume, segment) else None,
         sector_bytes=volume.sector_bytes,
+        settings=None if segment.index else settings_of(volume),
     )
 
 

@@ -29,6 +29,7 @@ from vastskyd.manager.rebuild.attached_segments import (
 )
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent
+from vastskyd.manager.rebuild.settings import settle_services, with_settings
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -95,6 +96,7 @@ class _Rebuilding:
         self._notes += self._hosts.put()
         for volume, found in sorted(self._inventories.volumes.items()):
             self._put_volume(volume, found)
+        self._notes += settle_services(self._transaction)
         self._release_unused()
         self._check_attached()
         self._list_missing()
@@ -145,16 +147,13 @@ class _Rebuilding:
             segments=segments,
             epoch=epoch_after_rebuild(epoch) if unseen and attachment is None else epoch,
             attachment=attachment,
-            standby=() if before is None else before.standby,
             created_s=self._source.now_s if before is None else before.created_s,
             transport=self._transport(volume) if before is None else before.transport,
-            serving=None if before is None else before.serving,
             backups=() if before is None else before.backups,
             pool=_pool(found, segments),
             sector_bytes=newest.sector_bytes,
-            schedule=None if before is None else before.schedule,
         )
-        self._transaction.put(rebuilt)
+        self._transaction.put(with_settings(rebuilt, before, found))
         for segment in segments:
             if not segment.legs:
                 self._missing.append(f"volume {name}: no leg of segment {segment.index}")

@@ -37,6 +37,7 @@ from vastskyd.model.cluster.records import (
     Volume,
 )
 from vastskyd.model.cluster.transitions import check_transition
+from vastskyd.model.cluster.volume_settings import with_settings_revision
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import DamagedError, NotFoundError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
@@ -263,6 +264,8 @@ class Transaction(ClusterState):
         table = getattr(self, name)
         key = _KEYS[type(record)](record)
         old = table.get(key)
+        if isinstance(record, Volume) and old is not None:
+            record = with_settings_revision(old, record)
         if old == record:
             return
         if old is not None:

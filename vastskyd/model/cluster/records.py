@@ -346,7 +346,7 @@ class Segment(SparseRecord):
     undecided_bytes: int = 0
     """The bytes that differed in the last scrub without a majority of equal copies."""
     revision: int = 0
-    """Increases with each change to the legs."""
+    """Increases with each change to the legs, and in segment 0 to the `VolumeSettings`."""
     in_doubt: bool = False
     """The legs were read from disks after the manager's database was lost. Until the array has been
     complete once, it needs all legs that are in sync or joining, not only a quorum."""

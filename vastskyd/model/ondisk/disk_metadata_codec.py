@@ -58,14 +58,22 @@ def encode(description: DiskDescription, generation: int) -> bytes:
     if wrong := problem(description):
         raise InvalidError(f"the metadata of disk {description.disk} is invalid: {wrong}")
     body = msgspec.msgpack.encode(description)
-    if len(body) > BODY_MAX_BYTES:
-        body = msgspec.msgpack.encode(_without_snapshots(description))
+    for without in (_without_settings, _without_snapshots):
+        if len(body) > BODY_MAX_BYTES:
+            description = without(description)
+            body = msgspec.msgpack.encode(description)
     if len(body) > BODY_MAX_BYTES:
         raise InvalidError(f"the metadata of disk {description.disk} does not fit its slot")
     version = FORMAT_WITH_FEATURES if description.required_features else FORMAT_VERSION
     fields = _FIELDS.pack(MAGIC, version, len(body), generation)
     padding = bytes(-(HEADER_BYTES + len(body)) % BLOCK_BYTES)
     return fields + _checksum(fields, body + padding) + body + padding
+
+
+def _without_settings(description: DiskDescription) -> DiskDescription:
+    """Omits the volumes' settings, which unlike snapshots can be entered again after a rebuild."""
+    extents = (msgspec.structs.replace(each, settings=None) for each in description.extents)
+    return msgspec.structs.replace(description, extents=tuple(extents))
 
 
 def _without_snapshots(description: DiskDescription) -> DiskDescription:

@@ -20,6 +20,7 @@ from vastskyd.model.cluster.records import (
     Transport,
 )
 from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsDesiredState
@@ -47,7 +48,12 @@ class RecoveryMetadata(SparseRecord):
     database can be rebuilt.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"map_bytes": 1, "pool": 1, "sector_bytes": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "map_bytes": 1,
+        "pool": 1,
+        "sector_bytes": 1,
+        "settings": 2,
+    }
 
     segment_length_bytes: int = 0
     initialised: bool = False
@@ -77,6 +83,8 @@ class RecoveryMetadata(SparseRecord):
     """The volume's thin pool. Set only for the segment in which the thin metadata begins."""
     sector_bytes: int = 0
     """The volume's logical sector size; 0 if unknown."""
+    settings: VolumeSettings | None = None
+    """Set only for segment 0, and dropped by older releases. It contains secrets."""
 
 
 class ExtentSpec(SparseRecord):

@@ -1,0 +1,140 @@
+"""Tests that shares, exports, standby heads and schedules survive the loss of the database."""
+
+import asyncio
+
+import pytest
+
+from tests.sim import shapes
+from tests.sim.cluster import SimCluster
+from tests.sim.shares import ADDRESS, add_user, new_share, served
+from tests.sim.test_cluster import simulate
+from tests.sim.test_recover import lose, recover, says_so
+from tests.sim.test_served_volumes import IQN
+from tests.tiers import long_except
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.volume_settings import settings_of
+from vastskyd.model.nt_hash import nt_hash
+from vastskyd.model.units import MIB, TIB
+
+RECORDED_S = 3.0
+
+
+def settings(cluster: SimCluster) -> dict[str, object]:
+    return {volume.name: settings_of(volume) for volume in cluster.state().volumes.values()}
+
+
+async def reboot_all(cluster: SimCluster) -> None:
+    for host in cluster.world.hosts:
+        cluster.world.power_cut(host)
+    for host in cluster.world.hosts:
+        cluster.power_on(host)
+
+
+def test_services_continue_through_a_rebuild() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share(head="h2"))
+        await cluster.do(add_user())
+        await cluster.ask(requests.SetSnapshotSchedule(volume="docs", every_s=86400.0, keep=3))
+        for name in ("exported", "stopped", "plain"):
+            await cluster.create(name, 8 * MIB)
+        for name in ("exported", "stopped"):
+            await cluster.ask(requests.ServeVolume(volume=name, initiators=(IQN,)))
+        await asyncio.sleep(RECORDED_S)
+        await cluster.ask(requests.StopServing(volume="stopped"))
+        await asyncio.sleep(10 * RECORDED_S)
+        before = settings(cluster)
+        (steps,) = cluster.world.hosts["h2"].kernel.steps.values()
+        starts = steps.starts
+        await lose(cluster)
+        assert not (await recover(cluster)).notes
+        await asyncio.sleep(10)
+        assert settings(cluster) == before
+        assert (steps.reachable, steps.starts) == (True, starts)
+        cluster.world.power_cut("h2")
+        await cluster.until("the share fails over", 60, lambda: served(cluster, "h1"))
+
+    simulate(body, lambda: SimCluster(1))
+
+
+@pytest.mark.parametrize("size_bytes", long_except([24 * MIB, 16 * TIB], 24 * MIB))
+def test_a_share_on_two_hosts_that_have_both_rebooted(size_bytes: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share(size_bytes=size_bytes, head="n2"), within_s=3600)
+        await cluster.do(add_user())
+        await asyncio.sleep(RECORDED_S)
+        before = served(cluster, "n2").serving
+        await lose(cluster)
+        await reboot_all(cluster)
+        notes = (await recover(cluster)).notes
+        assert notes == ("share docs is stopped; start it with `vastskyctl volume attach docs n2`",)
+        await asyncio.sleep(RECORDED_S)  # the head reports its features to the new manager
+        await cluster.attach("docs", "n2")
+        await cluster.until("it is served", 60, lambda: served(cluster, "n2"))
+        assert served(cluster, "n2").serving == before
+
+    disk_bytes = max(size_bytes * 5 // 8, 128 * MIB)
+    shapes.simulate(
+        body, lambda: shapes.converged(2, 2, disk_bytes=disk_bytes, hardware=shapes.INSTANT)
+    )
+
+
+@pytest.mark.parametrize("returns", [True, False], ids=["outdated", "missing"])
+@pytest.mark.parametrize("leg", long_except([0, 1], 0))
+def test_a_password_that_one_disk_has_missed(leg: int, returns: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share(head="h2"))
+        await cluster.do(add_user())
+        if returns:
+            await cluster.detach("docs")
+        await asyncio.sleep(RECORDED_S)
+        host = (await cluster.volume("docs")).segments[0].legs[leg].node
+        cluster.world.power_cut(host)
+        await cluster.do(requests.SetSharePassword(volume="docs", user="alice", password="new"))
+        await asyncio.sleep(RECORDED_S)
+        await lose(cluster)
+        if returns:
+            cluster.power_on(host)
+        await recover(cluster, without=() if returns else (host,))
+        (user,) = cluster.state_of("docs").serving.share.users
+        assert user.nt_hash == nt_hash("new")
+
+    simulate(body, lambda: SimCluster(3))
+
+
+def test_the_disks_outrank_an_older_backup() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share())
+        await cluster.do(add_user())
+        store = cluster.world.stores[cluster.manager]
+        backup = store.load()
+        await cluster.do(requests.RemoveShareUser(volume="docs", user="alice"))
+        await asyncio.sleep(RECORDED_S)
+        await lose(cluster)
+        cluster.world.kill_daemon(cluster.manager)
+        store.restored = backup
+        await cluster.until("the manager is in recovery mode", 20, lambda: says_so(cluster))
+        await recover(cluster)
+        assert not cluster.state_of("docs").serving.share.users
+
+    simulate(body, lambda: SimCluster(4))
+
+
+def test_an_address_that_two_volumes_record_is_served_once() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share("archive", size_bytes=8 * MIB, copies=1))
+        await cluster.detach("archive")
+        await asyncio.sleep(RECORDED_S)
+        host = (await cluster.volume("archive")).segments[0].legs[0].node
+        cluster.world.power_cut(host)
+        await asyncio.sleep(15)
+        await cluster.ask(requests.UnshareVolume(volume="archive"))
+        await cluster.do(new_share(head="h2"))
+        await asyncio.sleep(RECORDED_S)
+        await lose(cluster)
+        cluster.power_on(host)
+        (note,) = (await recover(cluster)).notes
+        assert note.startswith("volume archive is no longer served, because volume docs")
+        assert cluster.state_of("archive").serving is None
+        assert cluster.state_of("docs").serving.address == ADDRESS
+
+    simulate(body, lambda: SimCluster(5))

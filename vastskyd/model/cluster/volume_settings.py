@@ -1,0 +1,46 @@
+"""Defines the settings of a volume that its disks store for a rebuild of the manager's database."""
+
+from typing import Final
+
+import msgspec
+
+from vastskyd.model.cluster.pools import SnapshotSchedule
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.ids import NodeId
+from vastskyd.model.record import SparseRecord
+
+
+class VolumeSettings(SparseRecord):
+    """A copy of these members of `Volume`. The revision of segment 0 orders the copies; unlike a
+    new counter, it is preserved by managers of older releases."""
+
+    standby: tuple[NodeId, ...] = ()
+    serving: Serving | None = None
+    schedule: SnapshotSchedule | None = None
+
+
+_NONE: Final = VolumeSettings()
+
+
+def settings_of(volume: Volume) -> VolumeSettings:
+    schedule = volume.schedule
+    if not (volume.standby or volume.serving or schedule):
+        return _NONE
+    return VolumeSettings(
+        standby=volume.standby,
+        serving=volume.serving,
+        schedule=schedule and msgspec.structs.replace(schedule, failure=""),
+    )
+
+
+def with_settings_revision(old: Volume, new: Volume) -> Volume:
+    """Returns the record that replaces `old`. If its settings differ, segment 0 gets a higher
+    revision. The caller's copy may predate such an increase."""
+    if not (old.segments and new.segments):
+        return new
+    revision = old.segments[0].revision + (settings_of(new) != settings_of(old))
+    if new.segments[0].revision >= revision:
+        return new
+    first = msgspec.structs.replace(new.segments[0], revision=revision)
+    return msgspec.structs.replace(new, segments=(first, *new.segments[1:]))
