@@ -179,6 +179,8 @@ class PendingVolumes:
         for volume in records.indexes.attached_on.get(node, ()):
             in_use = is_in_full_use(volumes[volume], status.volumes.get(volume))
             confirmed[volume] = in_use and volume in self.unreported and confirmed.get(volume, True)
+            if volumes[volume].pool is not None:
+                self.add([volume])  # nothing was assumed about its pool's steps and free space
         for volume, is_confirmed in confirmed.items():
             if not is_confirmed:
                 self.add([volume])
