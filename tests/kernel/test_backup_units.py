@@ -57,7 +57,7 @@ async def test_run_outlives_the_daemon_and_keeps_no_secret_in_its_files(tmp_path
     assert systemd.commands == [f"start {UNIT}", f"stop {UNIT}"]
 
 
-async def test_run_that_did_not_start_is_removed(tmp_path: Path) -> None:
+async def test_run_that_did_not_start_can_be_started_again_or_removed(tmp_path: Path) -> None:
     systemd = Systemd(tmp_path)
     units, systemd.status = BackupUnits(tmp_path, systemd), 1
     with pytest.raises(DeviceError) as raised:
@@ -66,8 +66,12 @@ async def test_run_that_did_not_start_is_removed(tmp_path: Path) -> None:
     assert not systemd.secret_files()
     with pytest.raises(DeviceError):
         await units.remove("a-1")
+    assert await units.statuses() == (RunStatus(id="a-1", started=False),)
+    (systemd.directory / "exit").write_text("exit-code 1")
     systemd.status = 0
-    assert await units.statuses() == ()
+    await units.start("a-1", GIVEN)
+    assert await units.statuses() == (RunStatus(id="a-1"),)
+    await units.remove("a-1")
     assert not systemd.directory.exists()
     with pytest.raises(InvalidError):
         await units.start("../a", GIVEN)

@@ -274,3 +274,22 @@ def test_hosts_of_an_older_release_get_no_backup_work(monkeypatch: pytest.Monkey
         assert cluster.world.backup_targets[URL].backups[0].grains == contents(cluster)
 
     simulate(body, three)
+
+
+@pytest.mark.long
+def test_rebuild_of_the_records_keeps_schedules_and_bases_and_ends_a_backup() -> None:
+    async def body(cluster: SimCluster) -> None:
+        target = await prepare(cluster)
+        await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=86400, at="03:00"))
+        await cluster.do(BACK_UP)
+        await write(cluster, *range(6))
+        await start_copying(cluster)
+        await cluster.ask(requests.BeginRecovery())
+        await asyncio.sleep(2)
+        await cluster.ask(requests.FinishRecovery())
+        await cluster.until("nothing is left", 60, lambda: not leftovers(cluster))
+        assert (await status_of(cluster)).at == "03:00"
+        await cluster.do(BACK_UP)
+        assert (target.backups[-1].grains, target.backups[-1].read_grains) == (contents(cluster), 6)
+
+    simulate(body)

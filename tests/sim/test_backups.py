@@ -292,3 +292,26 @@ def test_16_tib(thin: bool) -> None:
         await assert_contents(cluster, "r", contents(cluster))
 
     simulate(body, lambda: shapes.converged(3, 2, disk_bytes=20 * TIB, hardware=shapes.INSTANT))
+
+
+@pytest.mark.long
+def test_share_is_backed_up_while_it_is_served_and_deleted_during_a_scheduled_backup() -> None:
+    async def body(cluster: SimCluster) -> None:
+        target = await prepare(cluster)
+        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("n1"),)))
+        await cluster.do(requests.ShareVolume(volume="v", address="192.0.2.10/24", smb=True))
+        job = await start_copying(cluster)
+        with pytest.raises(BusyError, match="is being backed up"):
+            await cluster.ask(requests.DeleteShare(volume="v"))
+        await cluster.do(requests.FailoverVolume(volume="v"))
+        await succeeds(cluster, job)
+        assert (await cluster.volume("v")).service.state == "serving"
+        assert target.backups[0].grains == contents(cluster)
+        await write(cluster, *range(GRAINS))
+        await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=3600))
+        await cluster.until("it runs", 30, lambda: cluster.world.hosts["n1"].backup_runs)
+        await cluster.do(requests.DeleteShare(volume="v"))
+        await cluster.nothing_left()
+        assert len(await listed(cluster)) == 1
+
+    simulate(body)

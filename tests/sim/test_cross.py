@@ -17,6 +17,8 @@ SAMPLE = {
     "one-host/disk-missing/more-copies": REFUSED,
     "one-host/pool-full/snapshot": REFUSED,
     "two-hosts/healthy/snapshot": DONE,
+    "two-hosts/backing-up/restore": DONE,
+    "one-host/pool-full/backup": REFUSED,
     "two-hosts/healthy/grow": DONE,
     "two-hosts/served/clone": DONE,
     "two-hosts/served/rollback": DONE,

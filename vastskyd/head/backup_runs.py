@@ -73,17 +73,18 @@ class BackupRuns:
         if self._is_idle and not desired.runs and not self._listings:
             return BackupsReportedState(), revision
         self._forget_finished()
-        found = self._not_started | {each.id: each for each in await self._runner.statuses()}
+        found = {each.id: each for each in await self._runner.statuses()} | self._not_started
         wanted = {run.id: run for run in desired.runs}
         listed = {run for run, _ in self._listings.values()}
         for run in (found.keys() | self._starting.keys()) - wanted.keys() - listed:
             if run not in self._removing:
                 self._removing[run] = self._spawn(self._remove(run))
-        for run in sorted(wanted.keys() - found.keys() - self._starting.keys()):
+        started = {run for run, status in found.items() if status.started}
+        for run in sorted(wanted.keys() - started - self._starting.keys()):
             if not self._removing or wanted[run].work.operation is Operation.OPEN:
                 self._starting[run] = self._spawn(self._start(wanted[run]))
         self._is_idle = not (found or wanted or listed or self._starting or self._removing)
-        runs = tuple(found[run] for run in sorted(found.keys() & wanted.keys()))
+        runs = tuple(found[run] for run in sorted(started & wanted.keys()))
         return BackupsReportedState(runs=runs), revision
 
     def _forget_finished(self) -> None:

@@ -4,7 +4,6 @@ Each run has a directory in /run. The program replaces the file `status` there, 
 `exit` after the program has ended, so that runs are observed without asking systemd.
 """
 
-import asyncio
 import re
 import shutil
 from collections.abc import Awaitable, Callable
@@ -46,28 +45,14 @@ class BackupUnits:
     def __init__(self, runtime_path: Path, run: Run) -> None:
         self._directory = runtime_path / "backups"
         self._run = run
-        self._starting: set[str] = set()
 
     async def statuses(self) -> tuple[RunStatus, ...]:
-        """Reads only files in /run, which do not block. A run whose start was interrupted by the
-        end of vastskyd is removed."""
-        found = []
-        for directory in sorted(self._directory.glob("*")):
-            if (directory / _STARTED_FILE).exists():
-                found.append(_status(directory))
-            elif directory.name not in self._starting and directory.exists():
-                self._starting.add(directory.name)
-                try:
-                    await self.remove(directory.name)
-                finally:
-                    self._starting.discard(directory.name)
-        return tuple(found)
+        return tuple(map(_status, sorted(self._directory.glob("*"))))
 
     async def start(self, run: str, given: RunInput) -> None:
         unit, directory = unit_name(run), self._directory / run
-        self._starting.add(run)
         try:
-            await asyncio.to_thread(_write, directory, given)
+            _write(directory, given)
             await self._run(("systemctl", "start", unit), _START_TIMEOUT_S)
             (directory / _STARTED_FILE).touch()
         except OSError as error:
@@ -75,7 +60,6 @@ class BackupUnits:
         except DeviceError as error:
             raise DeviceError(error.message, hint=f"see `journalctl -u {unit}`") from None
         finally:
-            self._starting.discard(run)
             (directory / ACCESS_FILE).unlink(missing_ok=True)  # systemd has copied it
 
     async def remove(self, run: str) -> None:
@@ -91,15 +75,20 @@ def _write(directory: Path, given: RunInput) -> None:
     """Writes the secrets to a file of their own, which becomes the unit's credential."""
     directory.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     directory.mkdir(mode=0o700, exist_ok=True)
+    (directory / _EXIT_FILE).unlink(missing_ok=True)  # after an interrupted start
     access = given.work.access
     work = msgspec.structs.replace(given.work, access=BackupAccess(url=access.url, password=""))
     (directory / ACCESS_FILE).write_bytes(msgspec.json.encode(access))
     public = msgspec.structs.replace(given, work=work)
-    (directory / INPUT_FILE).write_bytes(msgspec.json.encode(public))
+    new = directory / f"{INPUT_FILE}.new"  # the program may be running already
+    new.write_bytes(msgspec.json.encode(public))
+    new.replace(directory / INPUT_FILE)
 
 
 def _status(directory: Path) -> RunStatus:
     run = directory.name
+    if not (directory / _STARTED_FILE).exists():
+        return RunStatus(id=run, started=False)
     # In this order: a program that had ended before the status is read has written its last one.
     exit_text = _read(directory / _EXIT_FILE).decode(errors="replace").strip()
     try:

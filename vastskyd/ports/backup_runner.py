@@ -9,8 +9,8 @@ class BackupRunner(Protocol):
     """Runs and their results outlive vastskyd, but not a reboot."""
 
     async def statuses(self) -> tuple[RunStatus, ...]:
-        """Returns the runs that were started and not removed. One whose process has died without a
-        result has ended with an error."""
+        """Returns the runs that have not been removed, without blocking. One whose process has died
+        without a result has ended with an error."""
 
     async def start(self, run: str, given: RunInput) -> None:
         """Starts a run, or raises a VastskyError. A start that was interrupted can be repeated."""

@@ -3,6 +3,7 @@
 import asyncio
 import math
 
+from tests.sim import backups
 from tests.sim.cross.scenario import IQN, SETTLE_S, Scenario, Setup
 from tests.sim.invariants import possible_values
 from tests.sim.shares import add_user, new_share, served
@@ -158,6 +159,46 @@ class Clone(Operation):
         await self.cluster.attach(self._name, await scenario.device_host())
         await scenario.read_back(self._name)
         self.expected.clones.append(self._name)
+
+
+class BackUp(Operation):
+    needs_hosts = needs_space = is_exclusive = True
+
+    async def prepare(self) -> None:
+        self._name = f"t{self.scenario.rng.randrange(10**6)}"
+        self._target = await backups.add_target(self.cluster, self._name, f"/{self._name}")
+        self._target.grain_s = 0.1
+
+    async def start(self) -> Job:
+        request = requests.CreateBackup(volume=self.scenario.name, target=self._name)
+        self._size_bytes = self.cluster.state_of(self.scenario.name).size_bytes
+        return await self.cluster.start_job(request)
+
+    async def completed(self, job: Job | None) -> None:
+        (backup,) = self._target.backups
+        for place, values in _possible(self.scenario, self.asked_s).items():
+            if place < self._size_bytes // MIB:
+                assert backup.grains.get(place, 0) in values, f"grain {place} of the backup"
+
+
+class Restore(BackUp):
+    is_exclusive = False
+
+    async def prepare(self) -> None:
+        await super().prepare()
+        await self.cluster.job(await super().start())
+
+    async def start(self) -> Job:
+        name = self._target.backups[0].found.name
+        request = requests.RestoreBackup(backup=name, name="restored", target=self._name)
+        return await self.cluster.start_job(request)
+
+    async def completed(self, job: Job | None) -> None:
+        for place, value in self._target.backups[0].grains.items():
+            self.scenario.checker.grain("restored", place).acked = value
+        await self.cluster.attach("restored", await self.scenario.device_host())
+        await self.scenario.read_back("restored")
+        self.expected.clones.append("restored")
 
 
 class Rename(Operation):
@@ -366,6 +407,8 @@ OPERATIONS: dict[str, type[Operation]] = {
     "snapshot": Snapshot,
     "rollback": RollBack,
     "clone": Clone,
+    "backup": BackUp,
+    "restore": Restore,
     "rename": Rename,
     "serve": Serve,
     "serve-mount": ServeMount,

@@ -213,6 +213,7 @@ class _Running(State):
     async def begin(self) -> None:
         await self.scenario.settle()
         self._first = self.operation(self.scenario)
+        await self._first.prepare()
         self._first.asked_s = self.world.now_s()
         self._job = await self._first.start()
         await asyncio.sleep(self.scenario.rng.choice((0.0, 0.05, 0.3)))
@@ -239,6 +240,10 @@ class Snapshotting(_Running):
 
 class Cloning(_Running):
     operation = operations.Clone
+
+
+class BackingUp(_Running):
+    operation = operations.BackUp
 
 
 class ChangingLayout(_Running):
@@ -295,6 +300,7 @@ STATES: dict[str, type[State]] = {
     "growing": Growing,
     "snapshotting": Snapshotting,
     "cloning": Cloning,
+    "backing-up": BackingUp,
     "changing-layout": ChangingLayout,
     "changing-transport": ChangingTransport,
     "changing-managers": ChangingManagers,

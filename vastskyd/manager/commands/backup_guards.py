@@ -3,7 +3,13 @@
 from vastskyd.manager.commands.copies import older_release
 from vastskyd.manager.state.backups import JOB_KINDS, knows_backups, tasks_of
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.api.requests import ChangeRequest, DeleteVolume, SetManagers, VerifyBackups
+from vastskyd.model.api.requests import (
+    ChangeRequest,
+    DeleteShare,
+    DeleteVolume,
+    SetManagers,
+    VerifyBackups,
+)
 from vastskyd.model.cluster.backups import Operation
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import BusyError, ConflictError
@@ -17,7 +23,7 @@ def check_backups(context: PlanningContext, request: ChangeRequest) -> None:
     volume = context.records.volumes.get(VolumeId(text)) or context.records.volume_named(text)
     if volume is not None and volume.restoring:
         raise _being_restored(context, volume)
-    if volume is not None and isinstance(request, DeleteVolume):
+    if volume is not None and isinstance(request, DeleteVolume | DeleteShare):
         _check_delete(context, volume)
 
 

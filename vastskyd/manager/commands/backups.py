@@ -5,6 +5,7 @@ from datetime import time
 
 import msgspec
 
+from vastskyd.manager.commands.snapshots import check_space
 from vastskyd.manager.commands.copies import older_release
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
 from vastskyd.manager.rules.backup_snapshots import older_head, start_backup
@@ -176,6 +177,8 @@ def create_backup(context: PlanningContext, request: requests.CreateBackup) -> J
         )
     _check_targets(context, volume, target.name)
     _check_queue(context)
+    if volume.pool is not None:
+        check_space(context, volume, volume.pool, "get a snapshot for the backup")
     return start_backup(context, volume, target, None)
 
 

@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.rules.backup_results import record_failure
 from vastskyd.manager.rules.backup_snapshots import has_backup_devices_in_use, start_backup
+from vastskyd.manager.rules.detached_repair import RepairCheck
 from vastskyd.manager.state.backup_times import is_ahead, is_due, next_time_s
 from vastskyd.manager.state.backups import backup_in_progress, put_plan
 from vastskyd.manager.state.context import PlanningContext
@@ -44,7 +45,7 @@ def start_due_backups(context: PlanningContext) -> None:
         head = _head_of(volume)
         if (
             started[head] < (_PER_HEAD if head else _DETACHED_MAX)
-            and (not head or context.node_status[head].online)
+            and _is_readable(context, volume, head)
             and backup_in_progress(context, volume_id, target) is None
             and not _is_starting(context)
             and not context.has_started_enough(volume_id)
@@ -52,6 +53,13 @@ def start_due_backups(context: PlanningContext) -> None:
             context.started.add(f"backup of {volume_id}")
             started[head] += 1
             _start(context, volume, plan, schedule)
+
+
+def _is_readable(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
+    """A volume that no head can read now must not occupy a place in the queue."""
+    if head:
+        return context.node_status[head].online
+    return volume.attachment is not None or RepairCheck(context).is_safe_to_attach(volume)
 
 
 def _is_starting(context: PlanningContext) -> bool:

@@ -150,7 +150,8 @@ def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None
     """Returns why the task can never complete."""
     operation, volume = task.work.operation, own_volume(context, task)
     if volume is None and operation in _WITH_DEVICE:
-        return ConflictError(f"volume {context.records.jobs[task.id].about} was deleted")
+        name = context.records.jobs[task.id].about.partition("@")[0]
+        return ConflictError(f"volume {name} was deleted")
     on = None if volume is None else volume.user_attachment()
     needed = on.head if on is not None and operation is Operation.RESTORE else task.wanted_head
     if needed is not None and (needed not in context.records.nodes or context.is_dead(needed)):
@@ -185,7 +186,9 @@ def _is_interrupted(context: PlanningContext, task: BackupTask, head: NodeId) ->
         return True
     on = None if volume is None else volume.attachment
     if on is None:
-        return context.is_dead(head) or (volume is not None and task.run is not None)
+        is_leaving = context.records.nodes[head].maintenance is not None and not task.wanted_head
+        has_lost_volume = volume is not None and (task.run is not None or is_leaving)
+        return context.is_dead(head) or has_lost_volume
     has_moved = task.run is not None and task.run.epoch != on.epoch
     return has_moved or on.head != head or on.state in _LEAVING
 

@@ -49,6 +49,8 @@ class RunStatus(SparseRecord):
     """The progress or the result of a run."""
 
     id: str
+    started: bool = True
+    """False if its start was interrupted, and has to be repeated."""
     ended: bool = False
     done_bytes: int = 0
     total_bytes: int = 0
