@@ -83,7 +83,7 @@ def three(seed: int = 1) -> SimCluster:
     return shapes.converged(seed, 3, managers=3)
 
 
-@pytest.mark.parametrize("fault", long_except(FAULTS, "restart-head", "detach"))
+@pytest.mark.parametrize("fault", long_except(FAULTS, "detach"))
 def test_backup_completes_with_the_contents_of_its_start(fault: str) -> None:
     async def body(cluster: SimCluster) -> None:
         target = await prepare(cluster)

@@ -66,6 +66,7 @@ def test_later_backups_read_only_changes_and_each_restores_alone(thin: bool) -> 
     simulate(body)
 
 
+@pytest.mark.long
 def test_new_cluster_restores_from_the_target_and_its_password() -> None:
     kept = {}
 
@@ -168,6 +169,7 @@ def test_volume_cannot_be_used_until_it_is_restored_and_a_cancel_deletes_it() ->
     simulate(body)
 
 
+@pytest.mark.long
 def test_head_runs_one_job_at_a_time_and_a_cancel_is_no_failure() -> None:
     async def body(cluster: SimCluster) -> None:
         target = await prepare(cluster)

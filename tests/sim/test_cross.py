@@ -18,7 +18,7 @@ SAMPLE = {
     "one-host/pool-full/snapshot": REFUSED,
     "two-hosts/healthy/snapshot": DONE,
     "two-hosts/backing-up/restore": DONE,
-    "one-host/pool-full/backup": REFUSED,
+    "one-host/disk-missing/backup": DONE,
     "two-hosts/healthy/grow": DONE,
     "two-hosts/served/clone": DONE,
     "two-hosts/served/rollback": DONE,
