@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.loops import loop_device, nobody_looks_for_one
+from tests.requirements import CAP_SYS_ADMIN, require_capability
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel import kill_writers
 from vastskyd.model.units import MIB
@@ -80,3 +81,19 @@ def test_writers_of_the_device_itself(tmp_path: Path, does: str, ended: bool) ->
             assert child.wait(HANG_LIMIT_S) == -signal.SIGKILL
         else:
             assert child.poll() is None
+
+
+@pytest.mark.parametrize(("flags", "writes"), [("O_WRONLY", True), ("O_RDONLY", False)])
+def test_writers_of_a_detached_mount(tmp_path: Path, flags: str, writes: bool) -> None:
+    """A fenced head detaches the mount of a served volume while it searches for the writers."""
+    require_capability(CAP_SYS_ADMIN, "create namespaces")
+    does = (
+        "import ctypes; assert not ctypes.CDLL(None).unshare(0x20000); "  # CLONE_NEWNS
+        "assert not os.system(f'mount --make-rprivate / && mount -t tmpfs none {path}'); "
+        f"os.dup2(os.open(path + '/file', os.O_CREAT | os.{flags}), 9); "
+        "assert not os.system(f'umount --lazy {path}')"
+    )
+    with program(tmp_path, does) as child:
+        device = os.stat(f"/proc/{child.pid}/fd/9").st_dev
+        assert is_found(child.pid, frozenset({f"{os.major(device)}:{os.minor(device)}"})) == writes
+        assert not is_found(child.pid, frozenset({"4095:1"}))

@@ -267,7 +267,7 @@ MUTANTS = (
         "fence-writers-of-files",
         "programs with a file on the volume open are not found",
         _WRITERS,
-        ('if int(fields["mnt_id"]) in mount_ids:', 'if int(fields["mnt_id"]) < 0:'),
+        ("if is_on_device or (is_on_device is None", "if (is_on_device is None"),
         f"{_IN_PROC}::test_writers_of_a_file_on_the_device",
     ),
     mutant(

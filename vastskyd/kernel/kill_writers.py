@@ -2,12 +2,15 @@
 
 A process that is killed while it waits for I/O ends only when the I/O returns, but it never gets
 the result. Open files are matched to the device by their mount (mnt_id in fdinfo), because a stat
-on the file system itself might hang.
+on the file system itself might hang. Only a mount that the process no longer sees, as after a lazy
+unmount, is identified by a statx that does not wait for a server.
 """
 
+import ctypes
 import os
 import signal
-from collections.abc import Iterator
+import struct
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from vastskyd.kernel import sysfs
@@ -17,6 +20,10 @@ from vastskyd.model.errors import DeviceError
 _PROC = Path("/proc")
 _ROUNDS_MAX = 20
 _NAMED_MAX = 16
+# See statx(2).
+_AT_FDCWD = -100
+_AT_STATX_DONT_SYNC = 0x4000
+_STATX_WITH_DEVICE = struct.Struct("136xII112x")
 
 
 def end_writers(kernel_name: str) -> tuple[str, ...]:
@@ -71,17 +78,17 @@ class Mounts:
 
     def __init__(self, numbers: frozenset[str]) -> None:
         self._numbers = numbers
-        self._ids: dict[str, frozenset[int]] = {}
+        self._ids: dict[str, dict[int, bool]] = {}
 
-    def ids(self, process: Path) -> frozenset[int]:
+    def ids(self, process: Path) -> Mapping[int, bool]:
+        """Returns for each mount's id whether it is a mount of one of the devices."""
         try:
             namespace = os.readlink(process / "ns/mnt")
         except OSError:
-            return frozenset()  # the process has ended
+            return {}  # the process has ended
         if namespace not in self._ids:
             mounts = read_mounts(sysfs.attribute(process / "mountinfo") or "")
-            found = frozenset(mount.id for mount in mounts if mount.number in self._numbers)
-            self._ids[namespace] = found
+            self._ids[namespace] = {mount.id: mount.number in self._numbers for mount in mounts}
         return self._ids[namespace]
 
 
@@ -92,31 +99,40 @@ def writes(pid: int, mounts: Mounts, numbers: frozenset[str]) -> bool:
     return _has_file(process, mounts.ids(process), numbers) or _has_mapping(process, numbers)
 
 
-def _has_file(process: Path, mount_ids: frozenset[int], numbers: frozenset[str]) -> bool:
+def _has_file(process: Path, mount_ids: Mapping[int, bool], numbers: frozenset[str]) -> bool:
     for name in sysfs.names(process / "fd"):
         try:
             target = os.readlink(process / "fd" / name)
         except OSError:
             continue  # closed in the meantime
         # The target of a file is its path; that of a socket is "socket:[812]".
-        may_match = target.startswith("/dev/") or (bool(mount_ids) and target.startswith("/"))
-        if may_match and _is_writable(process, name, mount_ids, numbers):
+        if target.startswith("/") and _is_writable(process, name, mount_ids, numbers):
             return True
     return False
 
 
 def _is_writable(
-    process: Path, name: str, mount_ids: frozenset[int], numbers: frozenset[str]
+    process: Path, name: str, mount_ids: Mapping[int, bool], numbers: frozenset[str]
 ) -> bool:
     fields = _fields(sysfs.attribute(process / "fdinfo" / name) or "")
     try:
         if int(fields["flags"], 8) & os.O_ACCMODE == os.O_RDONLY:
             return False
-        if int(fields["mnt_id"]) in mount_ids:
-            return True
+        is_on_device = mount_ids.get(int(fields["mnt_id"]))
     except (KeyError, ValueError):
         return False  # closed in the meantime
+    if is_on_device or (is_on_device is None and _file_system(process / "fd" / name) in numbers):
+        return True
     return _is_device(process / "fd" / name, numbers)
+
+
+def _file_system(path: Path) -> str:
+    """Returns the "major:minor" of a file's file system; empty if the file is gone."""
+    status = ctypes.create_string_buffer(_STATX_WITH_DEVICE.size)
+    if ctypes.CDLL(None).statx(_AT_FDCWD, bytes(path), _AT_STATX_DONT_SYNC, 0, status):
+        return ""
+    major, minor = _STATX_WITH_DEVICE.unpack(status.raw)
+    return f"{major}:{minor}"
 
 
 def _fields(text: str) -> dict[str, str]:
