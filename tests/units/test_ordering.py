@@ -2,6 +2,8 @@
 
 from itertools import pairwise
 
+import pytest
+
 from tests.units.test_sandbox import UNITS
 
 
@@ -27,3 +29,12 @@ def test_nothing_delays_the_stop_of_a_floating_address() -> None:
     address = "vastsky-address@%i.service"
     assert not listed("vastsky-address@.service", "Before")
     assert not [path for path in UNITS.iterdir() if address in listed(path.name, "After")]
+
+
+@pytest.mark.parametrize("step", ["mount", "net", "address"])
+def test_a_served_volume_stops_before_vastskyd_but_never_delays_its_start(step: str) -> None:
+    """A start job waits for the stop jobs of the units that are ordered directly after it
+    (job_compare in systemd's job.c). An unmount may in turn wait for vastskyd to release I/O."""
+    after = listed(f"vastsky-{step}@.service", "After")
+    assert "vastskyd.service" not in after
+    assert after & listed("vastskyd.service", "Before") & listed("vastskyd.service", "Wants")
