@@ -1,6 +1,7 @@
 """The order in which a served volume's units start and stop, with a recording systemd."""
 
 import asyncio
+import os
 import subprocess
 from pathlib import Path
 
@@ -35,12 +36,13 @@ class Host:
     def __init__(self, root):
         self.root, self.directory = root, root / ID
         self.running, self.failing, self.stuck, self.targets = set(), set(), set(), {}
-        self.log = []
+        self.unreloadable, self.log = set(), []
 
     def do(self, method, *arguments):
         """Each call is made by a new vastskyd."""
         self.log = []
-        return asyncio.run(getattr(ServedVolumes(self, self, self.root), method)(*arguments))
+        target = ServedVolumes(self, self, self.root, self.root / "proc")
+        return asyncio.run(getattr(target, method)(*arguments))
 
     async def job(self, verb, units):
         names = [short(each) for each in units]
@@ -60,6 +62,9 @@ class Host:
                     marker.unlink(missing_ok=True)
         if verb == "start" and self.failing.intersection(names):
             raise DeviceError("systemctl failed")
+        can_fail = names != ["mount"] or (self.directory / "started").exists()  # by growing
+        if verb == "reload" and can_fail and self.unreloadable.intersection(names):
+            raise DeviceError("the reload failed")
 
     async def states(self, units):
         return {
@@ -90,6 +95,8 @@ class Host:
 
     async def disconnect(self, volume):
         self.log.append("abort sessions")
+        if "sessions" in self.stuck:
+            raise DeviceError("a connection cannot be aborted")
 
     async def stop(self, volume):
         self.log.append("remove target")
@@ -190,6 +197,52 @@ def test_a_withdrawn_address_returns_without_a_restart(host):
     assert host.log == ["start address", "reload mount"]
 
 
+@pytest.mark.parametrize("unit", ["mount", "smb"])
+def test_a_failing_reload_does_not_keep_a_withdrawn_address_away(host, unit):
+    host.do("serve", SHARE)
+    host.unreloadable = {unit}
+    changed = replace(SHARE, serving=replace(SHARE.serving, gateway="192.0.2.1"))
+    for _ in range(2):
+        host.do("withdraw_address", ID)
+        with pytest.raises(DeviceError, match="reload"):
+            host.do("serve", changed)
+        assert "address" in host.running
+
+
+def test_the_grace_period_does_not_run_while_the_address_cannot_be_added(host):
+    host.failing = {"address"}
+    with pytest.raises(DeviceError):
+        host.do("serve", SHARE)
+    assert "nfs" not in host.running
+
+
+def test_a_link_that_was_deleted_with_its_interface_is_created_again(host):
+    host.do("serve", SHARE)
+    links = host.root / "proc/1/net/dev"
+    links.parent.mkdir(parents=True)
+    links.write_text("    lo: 0 0\nservice: 0 0\n  host: 0 0\n")
+    assert host.do("status", ID).ready
+    links.write_text("    lo: 0 0\n  host: 0 0\n")
+    status = host.do("status", ID)
+    assert not status.ready
+    assert "interface" in status.problem
+    host.do("serve", SHARE)
+    assert host.log[:2] == ["stop net nfs smb tickle address", "start net"]
+
+
+def test_only_root_can_read_the_settings(host):
+    host.do("serve", SHARE)
+    assert host.directory.stat().st_mode & 0o077 == 0
+
+
+def test_an_unchanged_export_table_is_not_truncated(host):
+    """A server that read it at that moment would refuse its clients."""
+    host.do("serve", SHARE)
+    os.utime(host.directory / "exports", (0, 0))
+    host.do("serve", SHARE)
+    assert (host.directory / "exports").stat().st_mtime == 0
+
+
 def test_a_busy_mount_is_reported_and_unmounted_later(host):
     host.do("serve", SHARE)
     host.stuck = {"mount"}
@@ -206,6 +259,14 @@ def test_iscsi_listens_before_its_address_is_added(host):
     assert host.do("served") == (ISCSI,)
     host.do("disconnect", ID)
     assert host.log == ["abort sessions", "stop address"]
+
+
+def test_a_fenced_head_removes_the_address_even_if_a_session_remains(host):
+    host.do("serve", ISCSI)
+    host.stuck = {"sessions"}
+    with pytest.raises(DeviceError):
+        host.do("disconnect", ID)
+    assert "address" not in host.running
 
 
 def test_an_address_of_an_earlier_release_is_removed(host):

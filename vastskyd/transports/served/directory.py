@@ -34,15 +34,15 @@ class SettingsDirectory:
 
     def save(self, applied: Applied, files: Mapping[str, str]) -> None:
         try:
-            self.path.mkdir(parents=True, exist_ok=True)
+            self.path.mkdir(0o700, parents=True, exist_ok=True)
             if not self.has("steps"):
                 steps = resources.files(__package__).joinpath("steps.bash")
                 self._replace("steps", steps.read_bytes())
             for name, text in files.items():
-                if name == "exports":  # the NFS unit has this inode mounted
-                    (self.path / name).write_text(text, encoding="ascii")
-                else:
+                if name != "exports":
                     self._replace(name, text.encode())
+                elif not self.has(name) or (self.path / name).read_bytes() != text.encode():
+                    (self.path / name).write_bytes(text.encode())  # the NFS unit mounts this inode
             self._replace("applied.json", msgspec.json.encode(applied))
         except OSError as error:
             raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error
@@ -59,6 +59,13 @@ class SettingsDirectory:
     def mark_fenced(self) -> None:
         """Keeps the address and the servers from starting until the directory is removed."""
         (self.path / "fenced").touch()
+
+    def mark_started(self, *, started: bool) -> None:
+        """Determines whether a reload of the mount also grows it and mounts previous versions."""
+        if started:
+            (self.path / "started").touch()
+        else:
+            (self.path / "started").unlink(missing_ok=True)
 
     def problem(self) -> str:
         """Returns the reason that the last failed step gave."""

@@ -14,6 +14,7 @@ readonly HOST_LINK=vsky${ID: -11}
 readonly DROP_IN=50-vastsky-$ID.conf
 # The ends of the veth pair. They see only each other, so all volumes can use the same addresses.
 readonly HOST_MAC=02:76:73:6b:79:01 SERVICE_MAC=02:76:73:6b:79:02
+# shellcheck source=/dev/null
 . "$SETTINGS/environment"
 
 # vastskyd reports the file `problem` as the reason for a failed unit.
@@ -36,6 +37,10 @@ is_mounted() { findmnt --nocanonicalize --mountpoint "$1" >/dev/null; }
 # `mounted` exists while the mount point is ours.
 mount_start() {
     if ! is_mounted "$MOUNT"; then
+        # DEVICE may have been removed, and its number given to another volume.
+        [[ ! -e $SETTINGS/fenced ]] || fail "this head was fenced while it served the volume"
+        [[ $(realpath -m "${MOUNT%/*}") == "${MOUNT%/*}" ]] ||
+            fail "the path ${MOUNT%/*} contains a symbolic link; replace it with a bind mount"
         prepare_file_system
         mkdir -p "$MOUNT"
         : >"$SETTINGS/mounted"
@@ -49,19 +54,30 @@ mount_start() {
 
 prepare_file_system() {
     local status=0 output
-    blkid --probe "$DEVICE" >/dev/null || status=$?
-    if ((status == 2)); then # blkid(8): no signature
+    if ! output=$(probe); then
+        # blkid has the same status for a read error as for a device without a signature.
+        must "read the volume" dd "if=$DEVICE" of=/dev/null bs=1M count=4 status=none
+        output=$(probe) || status=$?
+    fi
+    if ((status == 2)); then
         [[ -n $CREATE_OPTIONS ]] || fail "the volume has no file system"
         # mke2fs writes the primary superblock last, so an interrupted run leaves no signature.
         must "create the file system" mkfs.ext4 -q -T default -m 0 -e remount-ro \
             -E "$CREATE_OPTIONS" "$DEVICE"
         return
     fi
-    status=0
+    ((status == 0)) || fail "cannot identify the file system; \`wipefs /dev/vastsky/$NAME\` lists" \
+        "the volume's signatures"
+    [[ $output == *USAGE=filesystem* ]] ||
+        fail "the volume contains $(sed -n 's/^TYPE=//p' <<<"$output" | grep . ||
+            echo a partition table), which is not a file system"
     output=$(fsck -T "$DEVICE" -- -p 2>&1) || status=$?
-    ((status < 4)) || # fsck(8): 1 and 2 mean that errors were corrected
-        fail "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
+    # fsck(8): 1 and 2 mean that errors were corrected, and 4 that errors remain.
+    ((!(status & 4))) || fail "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
+    ((status < 4)) || fail "cannot check the file system: $output"
 }
+
+probe() { blkid --probe --output export "$DEVICE"; }
 
 # The owner's uid can differ from head to head. The top directory changes last, so that an
 # interrupted run is repeated.
@@ -72,11 +88,17 @@ set_owner() {
     read -r old_uid old_gid < <(stat -c '%u %g' "$MOUNT")
     [[ $old_uid:$old_gid != "$uid:$gid" ]] || return 0
     if ((old_uid != 0)); then
-        must "change the files' owner" find "$MOUNT" -xdev -mindepth 1 \
-            \( -uid "$old_uid" -exec chown -h "$uid" {} + \) , \
-            \( -gid "$old_gid" ! -gid 0 -exec chgrp -h "$gid" {} + \)
+        change_owner "+$old_uid" "+$uid"
+        ((old_gid == 0)) || change_owner ":+$old_gid" ":+$gid"
     fi
     must "change the owner of $MOUNT" chown "$uid:$gid" "$MOUNT"
+}
+
+# change_owner OLD NEW. Unlike a list of paths, chown's own traversal cannot be led out of the
+# volume by a directory that is replaced with a symbolic link meanwhile.
+change_owner() {
+    [[ $1 == "$2" ]] || must "change the files' owner" \
+        find "$MOUNT" -mindepth 1 -maxdepth 1 -exec chown -hR "--from=$1" "$2" {} +
 }
 
 prepare_share() {
@@ -102,6 +124,8 @@ prepare_share() {
 mount_reload() {
     [[ -z $SMB_GROUP ]] || set_synchronous
     bind_units
+    # Neither the duration of the rest nor its failure may keep clients from the services.
+    [[ -e $SETTINGS/started ]] || return 0
     mount_versions
     grow_file_system
 }
@@ -125,15 +149,22 @@ grow_file_system() {
 mount_stop() {
     [[ -e $SETTINGS/mounted ]] || return 0
     SNAPSHOTS='' mount_versions
-    if is_mounted "$MOUNT"; then
-        # A fenced volume's mount point must be free for the next attachment, whoever still uses it.
-        local lazy=()
-        [[ ! -e $SETTINGS/fenced ]] || lazy=(--lazy)
-        must "unmount $MOUNT" umount --no-canonicalize "${lazy[@]}" "$MOUNT"
-    fi
+    # A snapshot keeps the mount busy for a moment.
+    local pause_s
+    for pause_s in 0.2 0.8 2; do
+        ! is_mounted "$MOUNT" || unmount 2>/dev/null || sleep "$pause_s"
+    done
+    ! is_mounted "$MOUNT" || must "unmount $MOUNT" unmount
     UNITS='' bind_units
     rmdir "$MOUNT" || true
     rm "$SETTINGS/mounted"
+}
+
+# A fenced volume's mount point must be free for the next attachment, whoever still uses it.
+unmount() {
+    local lazy=()
+    [[ ! -e $SETTINGS/fenced ]] || lazy=(--lazy)
+    umount --no-canonicalize "${lazy[@]}" "$MOUNT"
 }
 
 # SNAPSHOTS holds words of the form NAME=DEVICE.
@@ -170,24 +201,26 @@ unmount_version() {
 
 # Makes the user's units depend on this volume, and start in the order of UNITS.
 bind_units() {
-    local path unit previous='' text changed=''
+    local path unit previous='' text changed=$SETTINGS/changed-units
     for path in /run/systemd/system/*.d/"$DROP_IN"; do
         unit=${path#/run/systemd/system/}
         [[ " $UNITS " != *" ${unit%.d/*} "* ]] || continue
+        : >"$changed"
         rm "$path"
         rmdir --ignore-fail-on-non-empty "${path%/*}"
-        changed=yes
     done
     for unit in $UNITS; do
         path=/run/systemd/system/$unit.d/$DROP_IN
         text=$(drop_in "$unit" "$previous")
         previous=$unit
         [[ ! -f $path || $(<"$path") != "$text" ]] || continue
+        : >"$changed"
         mkdir -p "${path%/*}"
         printf '%s\n' "$text" >"$path"
-        changed=yes
     done
-    [[ -z $changed ]] || systemctl daemon-reload
+    [[ -e $changed ]] || return 0
+    must "reload systemd's configuration" systemctl daemon-reload
+    rm "$changed"
 }
 
 # drop_in UNIT PREVIOUS-UNIT
@@ -244,11 +277,13 @@ net_settings() {
     done
 }
 
+has_host_link() { ip link show dev "$HOST_LINK" &>/dev/null; }
+
 # Closed sockets keep a namespace alive for minutes, and with it the address.
 net_stop() {
+    ip link delete "$HOST_LINK" 2>/dev/null || true
     [[ -e /run/netns/$NAMESPACE ]] || return 0
-    ip -netns "$NAMESPACE" -force -batch - <<<$'link delete service\nlink delete host' 2>/dev/null ||
-        true
+    ip -netns "$NAMESPACE" link delete service 2>/dev/null || true
     ip netns delete "$NAMESPACE"
 }
 
@@ -298,10 +333,20 @@ address_stop() {
             must "remove the address" ip address delete "$ADDRESS" dev "$interface"
         done < <(ip -oneline address show to "${ADDRESS%/*}")
     elif [[ -e /run/netns/$NAMESPACE ]]; then
-        in_namespace "set the link down" <<<$'link set service down\nlink set host down'
-        must "remove the head's route" ip link set "$HOST_LINK" down
+        # The ipvlan link is deleted with its parent, for example when a bond is restarted.
+        ip -netns "$NAMESPACE" -force -batch - <<<$'link set service down\nlink set host down' ||
+            must "set the link down" links_are_down
+        ! has_host_link || must "remove the head's route" ip link set "$HOST_LINK" down
+    elif has_host_link; then
+        fail "the network namespace is in use, but /run/netns/$NAMESPACE was deleted; run" \
+            "\`systemctl stop vastsky-net@$ID.service\`"
     fi
-    rm "$SETTINGS/announced"
+    rm -f "$SETTINGS/announced"
+}
+
+links_are_down() {
+    local up
+    up=$(ip -netns "$NAMESPACE" -brief link show up) && ! grep -E '^(service|host)\b' <<<"$up"
 }
 
 # --- NFS ----------------------------------------------------------------------------------------
@@ -314,12 +359,13 @@ nfs_run() {
     : >/var/lib/nfs/etab
     must "mount the nfsd file system" mount -t nfsd nfsd "$nfsd"
     must "mount rpc_pipefs" mount -t rpc_pipefs sunrpc "$pipes"
-    trap "echo 0 >$nfsd/threads" EXIT
+    trap 'echo 0 >/proc/fs/nfsd/threads' EXIT
     trap 'exit 0' TERM
     nfsdcld --foreground --pipefsdir "$pipes" --storagedir "$MOUNT/state/nfs" &
     local tracker=$!
     must "export the files" exportfs -r
     rpc.mountd --foreground --no-nfs-version 2 --no-nfs-version 3 &
+    local exporter=$!
     # nfsd waits only a second for nfsdcld, and then cannot end the grace period early
     # (nfs4recover.c, nfsd4_cld_tracking_init).
     until grep -qs '^inotify' "/proc/$tracker/fdinfo/"* </dev/null; do
@@ -333,9 +379,11 @@ nfs_run() {
     # Clients reclaim locks only from a server with the same scope, which is the host name.
     must "start nfsd" unshare --uts bash -c \
         "echo $NAMESPACE >/proc/sys/kernel/hostname && echo 16 >$nfsd/threads"
+    kill -0 "$exporter" 2>/dev/null || fail "rpc.mountd did not start"
     rm -f "$SETTINGS/problem"
     systemd-notify --ready
-    wait -n || true
+    # `wait -n` ignores a process that has already ended.
+    ! { kill -0 "$tracker" && kill -0 "$exporter"; } 2>/dev/null || wait -n || true
     fail "nfsdcld or rpc.mountd has stopped"
 }
 

@@ -4,30 +4,35 @@ An iSCSI target's address is in the host's network namespace, so that the host's
 apply to it. The services of a mounted volume get a namespace of their own.
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
-from vastskyd.model.errors import BusyError, DeviceError
+from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.served import clients, plan
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
-from vastskyd.transports.served.systemd import Systemd
+from vastskyd.transports.served.systemd import Systemd, UnitState
 
 _SERVERS = {
     "nfs": (("exportfs", "rpc.mountd", "nfsdcld"), "nfs-kernel-server", "nfs-utils"),
     "smb": (("smbd",), "samba", "samba"),
 }
+_LINK_LOST = "the address was removed together with the head's network interface"
 
 
 class ServedVolumes:
-    def __init__(self, iscsi: IscsiVolumes, systemd: Systemd, root: Path = ROOT) -> None:
+    def __init__(
+        self, iscsi: IscsiVolumes, systemd: Systemd, root: Path = ROOT, proc: Path = Path("/proc")
+    ) -> None:
         self._iscsi = iscsi
         self._systemd = systemd
         self._root = root
+        self._proc = proc
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
         return SettingsDirectory(self._root / volume)
@@ -54,6 +59,8 @@ class ServedVolumes:
         states = await self._systemd.states(plan.units(applied.volume))
         mount = states.get(plan.unit("mount", volume))
         mounted = mount is not None and mount.running and directory.has("mounted")
+        if self._has_lost_link(applied.volume, states):
+            return ServiceStatus(mounted=mounted, problem=_LINK_LOST)
         reachable = directory.has("announced") or not applied.volume.serving.address
         failed = [
             f"{name} {state.failure}; `journalctl -u {name}` has its log"
@@ -67,6 +74,16 @@ class ServedVolumes:
             and (mounted or mount is None),
             problem=(directory.problem() or failed[0]) if failed else "",
         )
+
+    def _has_lost_link(self, volume: ServedVolume, states: Mapping[str, UnitState]) -> bool:
+        """The kernel deletes an ipvlan link with its parent, as when a bond is restarted."""
+        for unit in plan.tickler(volume):
+            with suppress(OSError):  # the process does not run
+                links = (
+                    self._proc / str(states.get(unit, UnitState()).pid) / "net/dev"
+                ).read_bytes()
+                return b"\nservice:" not in links
+        return False
 
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         applied = self._directory(volume).applied()
@@ -103,7 +120,11 @@ class ServedVolumes:
             await self.stop(old.volume)
             old = None
         if old is not None:
-            await self._systemd.job("stop", plan.outdated_units(old.volume, new))
+            outdated = plan.outdated_units(old.volume, new)
+            states = await self._systemd.states(plan.tickler(old.volume))
+            if self._has_lost_link(old.volume, states):
+                outdated = plan.units(old.volume)[1:]
+            await self._systemd.job("stop", outdated)
         # A user's unit that already runs is not in the namespace, and does not use the volume.
         bound = () if old is None else old.volume.serving.units
         await self._systemd.job("stop", [each for each in new.serving.units if each not in bound])
@@ -116,21 +137,35 @@ class ServedVolumes:
 
     async def _start_mounted(self, old: Applied | None, volume: ServedVolume) -> None:
         job, mount = self._systemd.job, plan.foundations(volume)[:1]
+        directory, failures = self._directory(volume.volume), []
+        directory.mark_started(started=False)
         await job("start", plan.foundations(volume))
         if old is not None and (not old.complete or old.volume.serving != volume.serving):
             await job("reload", mount)  # for mount options and drop-ins
             states = await self._systemd.states(plan.file_servers(volume))
-            await job("reload", [name for name, state in states.items() if state.running])
+            try:
+                await job("reload", [name for name, state in states.items() if state.running])
+            except DeviceError as error:  # they still run, and their clients need the address
+                failures.append(error)
         if old is not None:
             await self._systemd.reset_failed(plan.units(volume))
-        failure = await self._start_servers(volume)
-        await job("start", plan.address(volume))
+        failures += await self._start_servers(volume)
+        await self._start_address(volume)
         # Last, so that clients do not wait for growth and for the mounts of snapshots.
+        directory.mark_started(started=True)
         await job("reload", mount)
-        if failure is not None:
-            raise failure
+        if failures:
+            raise failures[0]
 
-    async def _start_servers(self, volume: ServedVolume) -> DeviceError | None:
+    async def _start_address(self, volume: ServedVolume) -> None:
+        try:
+            await self._systemd.job("start", plan.address(volume))
+        except DeviceError:
+            # If its grace period ended now, the NFS server would forget who may reclaim locks.
+            await self._systemd.job("stop", [plan.unit("nfs", volume.volume)])
+            raise
+
+    async def _start_servers(self, volume: ServedVolume) -> list[DeviceError]:
         """Returns the failure of a server if the others can still answer their clients."""
         try:
             await self._systemd.job("start", (*plan.servers(volume), *plan.tickler(volume)))
@@ -138,8 +173,8 @@ class ServedVolumes:
             states = await self._systemd.states(plan.servers(volume))
             if not any(state.running and state.pid for state in states.values()):
                 raise
-            return error
-        return None
+            return [error]
+        return []
 
     async def withdraw_address(self, volume: VolumeId) -> None:
         directory = self._directory(volume)
@@ -156,8 +191,12 @@ class ServedVolumes:
         applied = directory.applied()
         if applied is not None:
             directory.mark_fenced()
-        if applied is None or applied.volume.serving.mount is None:
-            await self._iscsi.disconnect(volume)
+        try:
+            if applied is None or applied.volume.serving.mount is None:
+                await self._iscsi.disconnect(volume)
+        except VastskyError:
+            await self.withdraw_address(volume)  # the next head has it
+            raise
         await self.withdraw_address(volume)
         if applied is not None:
             # Without an address, nothing else keeps them from answering.

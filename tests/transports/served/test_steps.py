@@ -1,0 +1,196 @@
+"""Runs steps.bash in private namespaces, with loop devices and virtual links."""
+
+import pytest
+from msgspec.structs import replace
+
+from tests.kernel.loops import loop_device
+from tests.requirements import require_program
+from tests.transports.served.namespace import namespace
+from tests.transports.test_served import ID, SERVICE, SHARE
+from vastskyd.model.cluster.serving import Mount
+from vastskyd.model.units import MIB
+from vastskyd.transports.served import plan
+from vastskyd.transports.served.directory import Applied, SettingsDirectory
+
+MOUNT = "/srv/vastsky/docs"
+NETNS = f"vastsky-{ID}"
+NEW = replace(SERVICE, serving=replace(SERVICE.serving, mount=Mount(create=True), units=()))
+# Not every kernel has ipvlan. Like an ipvlan link, a veth link is deleted with its peer.
+VETH = """ip() {
+    [[ $* != *ipvlan* ]] || set -- link add name parent type veth peer name service netns "$8"
+    command ip "$@"
+}"""
+
+
+class Head:
+    def __init__(self, space, path):
+        self.sh, self._space = space.sh, space
+        self.directory = SettingsDirectory(path / ID)
+        self._stubs = path / "stubs"
+        self.sh("mount -t tmpfs none /run; mount -t tmpfs none /srv")
+
+    def configure(self, volume, device="/dev/null"):
+        volume = replace(volume, device=device)
+        self.directory.save(Applied(volume, complete=False), plan.files(volume, "/run/x"))
+
+    def step(self, name, stubs=""):
+        """Returns the step's error message. `stubs` are shell functions that replace programs."""
+        self._stubs.write_text(f"systemctl() {{ :; }}\n{VETH}\n{stubs}\n")
+        words = ("env", f"BASH_ENV={self._stubs}", "bash", str(self.directory.path / "steps"), name)
+        done = self._space.run(*words, check=False)
+        return "" if done.returncode == 0 else done.stdout or "failed"
+
+    def is_mounted(self):
+        return MOUNT in self.sh("cat /proc/mounts")
+
+
+@pytest.fixture
+def head(tmp_path):
+    with namespace() as space:
+        yield Head(space, tmp_path)
+
+
+@pytest.fixture
+def device(tmp_path, head):
+    require_program("mkfs.ext4", "e2fsprogs")
+    with loop_device(tmp_path, 16 * MIB) as path:
+        head.configure(NEW, path)
+        yield path
+
+
+@pytest.fixture
+def announced(head):
+    head.sh("ip link add name lan type veth peer name other; ip address add 192.0.2.1/24 dev lan")
+    head.sh("ip link set lan up")
+    head.configure(SHARE)
+    assert head.step("net_start") == head.step("address_start") == ""
+    assert head.directory.has("announced")
+
+
+@pytest.mark.long
+def test_the_steps_of_a_mount_can_be_repeated(head, device):
+    assert head.step("mount_start") == head.step("mount_start") == ""
+    head.sh(f"echo kept > {MOUNT}/file")
+    assert head.step("mount_stop") == head.step("mount_stop") == ""
+    assert not head.is_mounted()
+    assert head.step("mount_start") == ""
+    assert head.sh(f"cat {MOUNT}/file") == "kept\n"
+
+
+@pytest.mark.long
+def test_a_failed_probe_does_not_lead_to_mkfs(head, device, tmp_path):
+    """blkid has the same exit status for a read error as for a blank device."""
+    assert head.step("mount_start") == ""
+    head.sh(f"echo kept > {MOUNT}/file")
+    head.step("mount_stop")
+    once = f'blkid() {{ ! mkdir {tmp_path}/once 2>/dev/null || return 2; command blkid "$@"; }}'
+    assert head.step("mount_start", once) == ""
+    assert head.sh(f"cat {MOUNT}/file") == "kept\n"
+
+
+def test_an_unreadable_volume_is_not_called_blank(head):
+    head.configure(NEW, "/dev/missing")
+    assert "cannot read the volume" in head.step("mount_start")
+
+
+@pytest.mark.long
+def test_fsck_is_not_recommended_for_other_contents(head, device):
+    head.sh(f"mkswap {device}")
+    assert "contains swap, which is not a file system" in head.step("mount_start")
+
+
+@pytest.mark.long
+def test_fsck_is_not_recommended_for_a_volume_that_is_mounted_elsewhere(head, device):
+    head.sh(f"mkfs.ext4 -q {device}; mount -o X-mount.mkdir {device} /srv/other")
+    assert "cannot check the file system" in head.step("mount_start")
+
+
+@pytest.mark.long
+def test_a_fenced_volume_is_not_mounted_again(head, device):
+    """Its device number may already belong to another volume."""
+    head.directory.mark_fenced()
+    assert "fenced" in head.step("mount_start")
+    assert not head.is_mounted()
+
+
+@pytest.mark.long
+def test_a_symbolic_link_above_the_mount_point_is_refused(head, device):
+    """The mount table has the resolved path, so the volume would never be unmounted."""
+    head.sh("mkdir /srv/elsewhere; ln -s elsewhere /srv/vastsky")
+    assert "symbolic link" in head.step("mount_start")
+
+
+@pytest.mark.long
+def test_only_the_former_owners_files_change_their_owner(head, device):
+    head.step("mount_start")
+    head.sh(
+        f"cd {MOUNT}; mkdir d; touch d/own d/other /srv/outside; ln -s /srv/outside d/link;"
+        "chown -h 4001:4001 . d d/own d/link /srv/outside; chown 4002:4001 d/other"
+    )
+    head.configure(replace(NEW, serving=replace(NEW.serving, mount=Mount(owner="daemon"))), device)
+    assert head.step("mount_start") == ""
+    owners = head.sh(f"cd {MOUNT}; stat -c %u:%g . d/own d/link d/other lost+found /srv/outside")
+    assert owners.split() == ["1:1", "1:1", "1:1", "4002:1", "0:0", "4001:4001"]
+
+
+@pytest.mark.long
+def test_a_mount_that_is_busy_for_a_moment_is_unmounted(head, device, tmp_path):
+    """The process that freezes the file system for a snapshot has it open."""
+    head.step("mount_start")
+    once = f'umount() {{ ! mkdir {tmp_path}/once 2>/dev/null || return 32; command umount "$@"; }}'
+    assert head.step("mount_stop", once) == ""
+    assert not head.is_mounted()
+
+
+@pytest.mark.long
+def test_the_file_system_is_grown_only_after_the_services_have_started(head, device):
+    head.step("mount_start")
+    failing = "resize2fs() { return 1; }"
+    assert head.step("mount_reload", failing) == ""
+    (head.directory.path / "started").touch()
+    assert "cannot grow" in head.step("mount_reload", failing)
+
+
+def test_a_failed_daemon_reload_is_repeated(head):
+    """Otherwise the unit would start outside the namespace, and not stop with the mount."""
+    head.configure(SERVICE)
+    failing = "systemctl() { [[ $1 != daemon-reload ]]; }"
+    assert head.step("mount_reload", failing)
+    assert head.step("mount_reload", failing)
+    assert head.step("mount_reload") == head.step("mount_reload", failing) == ""
+
+
+def test_the_address_is_withdrawn_and_announced_again(head, announced):
+    assert head.step("address_stop") == ""
+    assert head.sh(f"ip -netns {NETNS} -oneline link show up").count("\n") == 1  # loopback
+    assert "vsky" not in head.sh("ip route")
+    assert head.step("address_start") == ""
+    assert "vsky" in head.sh("ip route get 192.0.2.10")
+
+
+def test_an_address_whose_interface_was_deleted_can_be_withdrawn(head, announced):
+    """Restarting a bond or a VLAN deletes the interface."""
+    head.sh("ip link delete parent")
+    assert head.step("address_stop") == ""
+    assert not head.directory.has("announced")
+    assert "vsky" not in head.sh("ip route")
+
+
+def test_an_address_is_not_withdrawn_by_deleting_the_name_of_its_namespace(head, announced):
+    """The servers keep the namespace and its link alive."""
+    head.sh(f"touch /run/held; mount --bind /run/netns/{NETNS} /run/held; ip netns delete {NETNS}")
+    assert "systemctl stop" in head.step("address_stop")
+    assert head.directory.has("announced")
+    assert head.step("net_stop") == head.step("address_stop") == ""
+
+
+def test_a_daemon_that_ends_while_nfsd_starts_is_noticed(head):
+    """`wait -n` ignores a process that has already ended."""
+    head.configure(SHARE)
+    head.sh("mount -t tmpfs none /var/lib; mkdir /var/lib/nfs")
+    head.sh("mount -t tmpfs none /proc/fs; mkdir /proc/fs/nfsd")
+    stubs = """mount() { :; }; exportfs() { :; }; grep() { :; }; rpc.mountd() { :; }
+        nfsdcld() { exec sleep infinity >/dev/null 2>&1; }
+        unshare() { while kill -0 $! 2>/dev/null; do /bin/true; done; }
+        systemd-notify() { echo ready; }"""
+    assert head.step("nfs_run", stubs) == "rpc.mountd did not start\n"
