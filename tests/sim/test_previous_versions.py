@@ -7,6 +7,7 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.served import ADDRESS, hosts, kernel_of, served_on, steps_on, until_state
 from tests.sim.shapes import simulate
+from tests.tiers import long_except
 from vastskyd.manager.state.pools import VERSIONS_MAX
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ConflictError
@@ -41,6 +42,7 @@ async def delete(cluster: SimCluster, name: str) -> None:
     await cluster.until("deleted", 30, lambda: not cluster.state_of("v").pool.steps)
 
 
+@pytest.mark.long
 def test_versions_follow_the_schedule_and_the_volume() -> None:
     async def body(cluster: SimCluster) -> None:
         await share(cluster, keep=2, count=2)
@@ -75,7 +77,7 @@ def test_the_device_of_a_version_is_removed_only_after_it_was_unmounted() -> Non
     simulate(body, hosts)
 
 
-@pytest.mark.parametrize("obstacle", ["reader", "failing-service"])
+@pytest.mark.parametrize("obstacle", long_except(["reader", "failing-service"], "reader"))
 def test_nothing_keeps_a_version_from_being_deleted(obstacle: str) -> None:
     async def body(cluster: SimCluster) -> None:
         await share(cluster, keep=2, count=1)
@@ -93,6 +95,7 @@ def test_nothing_keeps_a_version_from_being_deleted(obstacle: str) -> None:
     simulate(body, hosts)
 
 
+@pytest.mark.long
 def test_a_user_can_attach_and_detach_a_version() -> None:
     async def body(cluster: SimCluster) -> None:
         await share(cluster, keep=2, count=1)

@@ -54,6 +54,7 @@ async def held_write(cluster: SimCluster) -> asyncio.Task[str]:
     return write
 
 
+@pytest.mark.long
 def test_the_services_follow_power_cuts_there_and_back() -> None:
     async def body(cluster: SimCluster) -> None:
         await mounted(cluster, "n2")
@@ -73,6 +74,7 @@ def test_the_services_follow_power_cuts_there_and_back() -> None:
     simulate(body, lambda: hosts(3))
 
 
+@pytest.mark.long
 def test_one_of_two_volumes_moves() -> None:
     async def body(cluster: SimCluster) -> None:
         await mounted(cluster)
@@ -156,6 +158,7 @@ def test_an_isolated_head_withdraws_the_address_until_its_writes_resume() -> Non
     simulate(body, hosts)
 
 
+@pytest.mark.long
 def test_an_isolated_head_acknowledges_nothing_that_its_successor_lacks() -> None:
     async def body(cluster: SimCluster) -> None:
         await mounted(cluster)

@@ -120,6 +120,7 @@ def test_maintenance_moves_a_mounted_volume_with_clients() -> None:
     simulate(body, hosts)
 
 
+@pytest.mark.long
 def test_a_clone_and_a_rollback_begin_a_new_history() -> None:
     async def body(cluster: SimCluster) -> None:
         await mounted(cluster)

@@ -89,6 +89,7 @@ class Powers(Protocol):
 
     plan: FaultPlan
     tracing: bool
+    failures: list[str]
 
     def log(self, text: str) -> None: ...
 
@@ -114,6 +115,10 @@ class Door:
     def check(self) -> None:
         if self.closed:
             raise DaemonCrash(self.host)
+
+    def violated(self, invariant: str) -> None:
+        """Makes the run fail, without disturbing the daemon."""
+        self._powers.failures.append(f"{self.host}: {invariant}")
 
     def spawn(self, coro: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         """Starts a task that belongs to the daemon and ends with it."""

@@ -426,13 +426,14 @@ class FakeDm:
         steps = self._kernel.steps.get(failed.volume)
         if steps is None or not steps.may_answer:
             return
-        assert any(
-            not isinstance(block.table, ErrorTable)
+        if all(
+            isinstance(block.table, ErrorTable)
             for block in self._kernel.blocks.values()
             if isinstance(block, DmBlock)
             and (leg := LegName.parse(block.uuid)) is not None
             and (leg.volume, leg.segment) == (failed.volume, failed.segment)
-        ), f"the I/O of volume {failed.volume} fails while it is served"
+        ):
+            self._door.violated(f"the I/O of volume {failed.volume} fails while it is served")
 
     async def _local_io_done(self, block: DmBlock) -> None:
         """Waits for I/O in flight on local disks, as a suspend does.
