@@ -4,6 +4,7 @@ import asyncio
 from itertools import pairwise
 
 import pytest
+from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
 from tests.sim.served import (
@@ -28,8 +29,10 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
+from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.kernel.blocks import Bio, IoError, Op
+from vastskyd.simulator.kernel.dm import FakeDm
 
 N1, N2 = NodeId("n1"), NodeId("n2")
 
@@ -314,3 +317,39 @@ def test_an_unmount_gets_the_legs_that_it_waits_for(layout: Layout) -> None:
         assert (await cluster.job(detach)).state == "done"
 
     simulate(body, lambda: SimCluster(1))
+
+
+GLITCHES = {
+    "link-pending": lambda device: [replace(device, named=False, open_count=0)],
+    "no-slaves": lambda device: [replace(device, slaves=())],
+    "not-listed": lambda device: [],
+}
+
+
+@pytest.mark.parametrize("glitch", long_except(GLITCHES, "link-pending"))
+def test_a_transient_observation_stops_nothing(
+    glitch: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A new device is open while udev probes it, and then closed until it has its link."""
+    devices, pending = FakeDm.devices, []
+
+    async def observed(dm: FakeDm) -> tuple[DmDevice, ...]:
+        found = await devices(dm)
+        volume = next((each for each in found if each.name == "vastsky-volume-v"), None)
+        if volume is None or not pending:
+            return found
+        return (*(each for each in found if each is not volume), *pending.pop()(volume))
+
+    async def body(cluster: SimCluster) -> None:
+        await mounted(cluster)
+        for restarts in (False, True):
+            if restarts:
+                cluster.world.kill_daemon("n2")
+            pending.extend([GLITCHES[glitch]] * 8)
+            await cluster.until("observed", 60, lambda: not pending)
+            await asyncio.sleep(POLL_S + 1)
+            await until_state(cluster, "serving")
+            assert not cluster.world.plan.times("stop")
+
+    monkeypatch.setattr(FakeDm, "devices", observed)
+    simulate(body, hosts)

@@ -228,6 +228,19 @@ def test_an_older_head_never_gets_a_mount(monkeypatch: pytest.MonkeyPatch) -> No
     simulate(body, build)
 
 
+@pytest.mark.long
+def test_a_head_that_cannot_serve_a_volume_still_repairs_it() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await mounted(cluster)
+        await cluster.detach()
+        for member in cluster.members.values():
+            member.retune(POLICY, TUNING)
+        await asyncio.sleep(1)
+        await cluster.do(requests.SetCopies(volume="v", copies=3))
+
+    simulate(body, lambda: hosts(3))
+
+
 INVALID = [
     *({"units": (name,)} for name in (
         "", "db", "db.socket", "db@.service", "-db.service", "a b.service", "../db.service",

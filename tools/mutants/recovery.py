@@ -93,6 +93,13 @@ MUTANTS = (
         "tests/sim/test_served_failures.py::test_a_start_in_progress_does_not_undo_the_fence",
     ),
     mutant(
+        "recovery-serves-by-observation",
+        "services stop when a device seems unusable for a moment",
+        "vastskyd/head/planning/serving.py",
+        ("usable:\n        return None", "usable:\n        return ServiceGoal()"),
+        "tests/sim/test_served_failures.py::test_a_transient_observation_stops_nothing",
+    ),
+    mutant(
         "recovery-serves-before-mkfs-is-recorded",
         "clients write to a file system that the next head may still create again",
         "vastskyd/head/planning/serving.py",

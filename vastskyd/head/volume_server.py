@@ -81,9 +81,9 @@ class VolumeServer:
         served = [spec.id for spec in desired.volumes if spec.serving is not None]
         stalls, self._stalls = self._stalls, {}
         for volume in dict.fromkeys((*self._services, *served)):
-            spec, goal = self._specs.get(volume), ServiceGoal()
-            if spec is not None:
-                goal = service_goal(spec, observed, self.allowed_units)
+            goal = service_goal(self._specs.get(volume), observed, self.allowed_units)
+            if goal is None:
+                continue
             if goal.served is not None:
                 if goal.served.serving.address:
                     goal = self._with_stall(volume, goal, plans[volume].status, stalls.get(volume))

@@ -187,6 +187,8 @@ class VolumeServices:
             is_export = self._present.serving.mount is None
             if goal.leaving and is_export and await self._target.initiators(self._volume):
                 return
+            why = "its clients were cut off" if self._status.disconnected else "it has changed"
+            log.info("volume %s: stopping its services: %s", self._volume, goal.reason or why)
             await self._stop(self._present)
         if taken:
             raise BusyError(f"another volume still uses {', '.join(taken)}")
@@ -207,6 +209,8 @@ class VolumeServices:
         if is_restart and (self._status.ready or self._poll_problem):
             self._failures = 0
             return
+        if self._error is None:  # a retry logs only a different error
+            log.info("volume %s: %s", self._volume, self._describe_start(wanted))
         self._is_known, self._applied = False, None
         self._versions |= _version_devices(wanted)
         self.claims |= claims(wanted)
@@ -222,6 +226,15 @@ class VolumeServices:
         self._status = ServiceStatus(mounted=wanted.serving.mount is not None, ready=True)
         if is_restart:  # a service that keeps failing after its start
             self._back_off()
+
+    def _describe_start(self, wanted: ServedVolume) -> str:
+        if self._present is None:
+            return f"starting its services on {wanted.device}"
+        fields = wanted.__struct_fields__
+        changed = [each for each in fields if getattr(wanted, each) != getattr(self._present, each)]
+        if changed:
+            return f"updating its services for a change of {', '.join(changed)}"
+        return f"resuming its services: {self._status.problem or 'not all steps run'}"
 
     async def _withdraw(self) -> None:
         if self._withdrawn:

@@ -23,23 +23,28 @@ class ServiceGoal(msgspec.Struct, frozen=True):
     """The digest of the manager's settings from which `served` was derived."""
     refusal: str = ""
     """Why the volume is only mounted."""
+    reason: str = ""
+    """Why `served` is None, for the log."""
 
 
 def service_goal(
-    spec: VolumeSpec, observed: ObservedDevices, allowed_units: Collection[str]
-) -> ServiceGoal:
-    serving, device = spec.serving, observed.volumes.get(spec.id)
+    spec: VolumeSpec | None, observed: ObservedDevices, allowed_units: Collection[str]
+) -> ServiceGoal | None:
+    """Returns None while the volume has no usable device: the last goal then stays. Only the
+    manager's decisions stop services, never the state of a device, which can be transient."""
+    if spec is None or observed.epochs(spec.id) - {spec.epoch}:
+        return ServiceGoal(reason="this head was fenced")
     if not spec.attached:
-        return ServiceGoal(leaving=True)
-    if serving is None or device is None or device.broken_off or not device.usable:
-        return ServiceGoal()
-    if observed.epochs(spec.id) != {spec.epoch}:
-        return ServiceGoal()
+        return ServiceGoal(leaving=True, reason="it is being detached")
+    serving, device = spec.serving, observed.volumes.get(spec.id)
+    # A manager of release 0.3.0 sends a mount as an export without initiators.
+    if serving is None or (serving.mount is None and not serving.initiators):
+        return ServiceGoal(reason="it is no longer served")
+    if device is None or device.broken_off or not device.usable:
+        return None
     settings = serving.digest()
     if serving.mount is None:
-        # A manager of release 0.3.0 sends a mount as an export without initiators.
-        exported = ServedVolume(spec.id, device.device, serving) if serving.initiators else None
-        return ServiceGoal(exported, settings=settings)
+        return ServiceGoal(ServedVolume(spec.id, device.device, serving), settings=settings)
     unlisted = ", ".join(unit for unit in serving.units if unit not in allowed_units)
     # Until the manager has cleared `create`, another head could overwrite what clients write.
     if unlisted or serving.mount.create:

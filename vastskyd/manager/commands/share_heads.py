@@ -88,7 +88,7 @@ def _spare(
         node.id
         for node in ranked
         if node is not head
-        and context.node_status[node.id].can_use(volume)
+        and context.node_status[node.id].can_serve(volume)
         and (_is_in_network(node, volume) or not _is_in_network(head, volume))
     )
     return tuple(suitable)[:_CHOSEN_STANDBYS]
@@ -96,7 +96,7 @@ def _spare(
 
 def _is_ready(context: PlanningContext, node: Node, volume: Volume) -> bool:
     status = context.node_status[node.id]
-    return status.online and node.maintenance is None and status.can_use(volume)
+    return status.online and node.maintenance is None and status.can_serve(volume)
 
 
 def _is_in_network(node: Node, volume: Volume) -> bool:

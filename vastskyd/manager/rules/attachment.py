@@ -173,14 +173,14 @@ def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
 
 
 def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
-    """Returns the first of the volume's standby heads that is online and can use it, or None."""
+    """Returns the first of the volume's standby heads that is online and can serve it, or None."""
     current = None if volume.attachment is None else volume.attachment.head
     for head in volume.standby:
         status = context.node_status[head]
         known = context.records.nodes.get(head)
         if known is None or known.maintenance is not None:
             continue
-        if head != current and status.online and status.can_use(volume):
+        if head != current and status.online and status.can_serve(volume):
             return head
     return None
 

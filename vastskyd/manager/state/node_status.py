@@ -90,13 +90,16 @@ class NodeStatus(msgspec.Struct, frozen=True):
         )
 
     def can_use(self, volume: Volume) -> bool:
-        """Returns whether a head with this status supports the volume's layout, transport and
-        services."""
+        """Returns whether a head with this status supports the volume's layout and transport."""
         by = (Transport.NBD,) if self.report is None else self.report.transports
+        return self.knows_layouts_of(volume) and volume.transport in by
+
+    def can_serve(self, volume: Volume) -> bool:
+        """Returns whether a head with this status can use the volume and run its services."""
         serving = volume.serving
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
             return False
-        return self.knows_layouts_of(volume) and self.can_mount(volume) and volume.transport in by
+        return self.can_use(volume) and self.can_mount(volume)
 
     def can_mount(self, volume: Volume) -> bool:
         """Returns False if the volume is served as a mount, which the node's release cannot do."""
