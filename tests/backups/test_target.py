@@ -46,9 +46,15 @@ def test_new_target_restores_with_only_its_password(programs, tmp_path):
         other.extract(backup, path)
 
 
-def test_only_changed_pieces_are_read(volume):
+@pytest.mark.parametrize("cache", ["none", "valid", "truncated"])
+def test_only_changed_pieces_are_read(volume, cache):
+    if cache != "none":
+        volume.use(volume.access, cache_dir=volume.directory / "cache")
     volume.fill()
     first = volume.back_up()
+    if cache == "truncated":
+        (entry,) = volume.directory.glob("cache/manifests/*")
+        os.truncate(entry, 100)
     volume.write(17)
     source = volume.snapshot()
     with open(source.device, "r+b") as file:  # the backup would differ if this were read
@@ -57,6 +63,7 @@ def test_only_changed_pieces_are_read(volume):
         file.write(bytes(10 * MIB))
     second = volume.target.back_up(source)
     volume.check(first, second)
+    assert len(list(volume.directory.glob("cache/manifests/*"))) == (cache != "none")
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -120,6 +120,12 @@ class Volume:
     def locks(self) -> list[Path]:
         return list(self.folder.glob("*/locks/*"))
 
+    def add_lock(self, lock: dict):
+        key = json.loads(restic(self.repository, "cat", "masterkey", "--no-lock"))
+        secret = b"".join(map(base64.b64decode, (key["encrypt"], key["mac"]["k"], key["mac"]["r"])))
+        sealed = seal(secret, os.urandom(16), json.dumps(lock).encode())
+        (self.repository / "locks" / digest(sealed)).write_bytes(sealed)
+
     def packs(self) -> list[Path]:
         """Returns the pack files, the largest first."""
         return sorted(self.repository.glob("data/*/*"), key=lambda each: -each.stat().st_size)
@@ -149,9 +155,20 @@ def children(pid: int | None = None) -> dict[int, list[str]]:
     return found
 
 
+def crypt(secret: bytes, nonce: bytes, data: bytes) -> bytes:
+    return Cipher(algorithms.AES(secret[:32]), modes.CTR(nonce)).encryptor().update(data)
+
+
+def seal(secret: bytes, nonce: bytes, data: bytes) -> bytes:
+    """Encrypts as in "Keys, Encryption and MAC" of restic's design document."""
+    encrypted = crypt(secret, nonce, data)
+    mask = Cipher(algorithms.AES(secret[32:48]), modes.ECB()).encryptor().update(nonce)
+    return nonce + encrypted + Poly1305.generate_tag(secret[48:] + mask, encrypted)
+
+
 def cheapen_key(repository: Path) -> None:
     """Encrypts the master key again with minimal scrypt parameters, which saves half a second in
-    each command. "Keys, Encryption and MAC" in restic's design document has the format."""
+    each command."""
     (path,) = (repository / "keys").iterdir()
     key = json.loads(path.read_text())
     sealed = base64.b64decode(key["data"])
@@ -161,16 +178,9 @@ def cheapen_key(repository: Path) -> None:
         salt, cost = base64.b64decode(key["salt"]), {"n": key["N"], "r": key["r"], "p": key["p"]}
         return hashlib.scrypt(PASSWORD.encode(), salt=salt, maxmem=2**30, dklen=64, **cost)
 
-    def crypt(secret: bytes, data: bytes) -> bytes:
-        return Cipher(algorithms.AES(secret[:32]), modes.CTR(nonce)).encryptor().update(data)
-
-    master = crypt(derive(), sealed[16:-16])
+    master = crypt(derive(), nonce, sealed[16:-16])
     key.update(N=2, r=1, p=1)
-    secret = derive()
-    encrypted = crypt(secret, master)
-    mask = Cipher(algorithms.AES(secret[32:48]), modes.ECB()).encryptor().update(nonce)
-    tag = Poly1305.generate_tag(secret[48:] + mask, encrypted)
-    key["data"] = base64.b64encode(nonce + encrypted + tag).decode()
+    key["data"] = base64.b64encode(seal(derive(), nonce, master)).decode()
     encoded = json.dumps(key).encode()
     path.unlink()
     path.with_name(digest(encoded)).write_bytes(encoded)

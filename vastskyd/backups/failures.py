@@ -49,6 +49,7 @@ _UNREACHABLE: Final = _Cause(
 )
 # Retrying cannot help with these. The first match counts.
 _PERMANENT: Final = (
+    _Cause(r"bucket does not exist", NoRepositoryError, "has no backup catalog", "check the URL"),
     _Cause(
         r"restic-temp-pack",
         DeviceError,
@@ -75,7 +76,7 @@ _PERMANENT: Final = (
     ),
     _Cause(
         r"permission denied \(|load key |signature we calculated|signature ?does ?not ?match"
-        r"|access ?key|\(401\)",
+        r"|access ?key|\(401\)|<config/>.*400 Bad Request",
         DeniedError,
         "rejected the credentials",
         "add the target again with valid credentials",
@@ -128,6 +129,11 @@ _BY_STATUS: Final = {
 
 def is_permanent(access: BackupAccess, line: str) -> bool:
     return any(_matching(access, cause, [line]) for cause in _PERMANENT)
+
+
+def is_about_locking(error: VastskyError) -> bool:
+    """Whether restic could not lock the repository, and has therefore done nothing."""
+    return bool(re.search(r"<lock/|unable to create lock|is locked by another", error.message))
 
 
 def explain(access: BackupAccess, status: int | None, lines: Sequence[str]) -> VastskyError:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Event
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from vastskyd.backups.failures import explain, is_permanent, message_of
 from vastskyd.model.backup_access import BackupAccess
@@ -33,6 +33,13 @@ _ACTIVE_BYTES: Final = 64 * KIB
 _ACTIVE_CPU_SHARE: Final = 0.02
 # The reports of internal/backend/retry.
 _RETRY: Final = re.compile(r"(\w+\(.*?\)) (returned error, retrying|operation successful|failed:)")
+
+
+class _Usage(NamedTuple):
+    io_bytes: int
+    running_s: float
+    runnable_s: float
+    """Time spent waiting for a CPU, which is long for a job of low priority on a busy host."""
 
 
 @dataclass(frozen=True)
@@ -72,7 +79,7 @@ class Process(io.RawIOBase):
         self._partial_line = b""
         self._failing_since_s: dict[str, float] = {}
         self._piped_bytes = 0
-        self._usage = (0, 0.0)
+        self._usage = _Usage(0, 0, 0)
         self._active_s = self._checked_s = time.monotonic()
 
     def readable(self) -> bool:
@@ -153,23 +160,23 @@ class Process(io.RawIOBase):
 
     def _check_progress(self) -> None:
         now_s, patience_s = time.monotonic(), self._limits.patience_s
-        if now_s - self._checked_s < POLL_MS / 1000:
+        if now_s - self._checked_s < patience_s / 20:
             return
         if now_s - self._checked_s > patience_s / 2:  # the caller was busy, and restic waited
             self._active_s = now_s
         self._checked_s = now_s
         try:
-            io_bytes, cpu_s = _usage(self._child.pid)
-        except OSError:  # it has exited, or the kernel does not account I/O
+            usage, before = _usage(self._child.pid, self._piped_bytes), self._usage
+        except OSError:  # a thread has exited, or the kernel does not account I/O
             self._active_s = now_s
         else:
-            io_bytes -= self._piped_bytes
             if (
-                io_bytes - self._usage[0] > _ACTIVE_BYTES
-                or cpu_s - self._usage[1] > _ACTIVE_CPU_SHARE * patience_s
+                usage.io_bytes - before.io_bytes > _ACTIVE_BYTES
+                or usage.running_s - before.running_s > _ACTIVE_CPU_SHARE * patience_s
+                or usage.runnable_s - before.runnable_s > patience_s / 2
                 or self._waits_for_source()
             ):
-                self._usage, self._active_s = (io_bytes, cpu_s), now_s
+                self._usage, self._active_s = usage, now_s
         if now_s - min([self._active_s, *self._failing_since_s.values()]) > patience_s:
             raise explain(self._access, None, self.messages)
 
@@ -192,8 +199,12 @@ def process_status(pid: int) -> list[str]:
     return Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
 
 
-def _usage(pid: int) -> tuple[int, float]:
-    """Returns the bytes that a process has read and written, and its CPU time."""
+def _usage(pid: int, piped_bytes: int) -> _Usage:
     counters = Path(f"/proc/{pid}/io").read_text().split()
     ticks = sum(map(int, process_status(pid)[11:13]))
-    return int(counters[1]) + int(counters[3]), ticks / os.sysconf("SC_CLK_TCK")
+    threads = Path(f"/proc/{pid}/task").glob("*/schedstat")
+    return _Usage(
+        io_bytes=int(counters[1]) + int(counters[3]) - piped_bytes,
+        running_s=ticks / os.sysconf("SC_CLK_TCK"),
+        runnable_s=max((int(each.read_text().split()[1]) for each in threads), default=0) / 1e9,
+    )

@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from vastskyd.backups.failures import NotWritableError, explain
+from vastskyd.backups.failures import NotWritableError, explain, is_about_locking
 from vastskyd.backups.listing import Snapshot, decode_snapshots
 from vastskyd.backups.process import Limits, Process
 from vastskyd.model.backup_access import BackupAccess, target_kind
@@ -96,10 +96,13 @@ class Repository:
         """Runs an action that locks the repository, removing stale locks if they prevent it."""
         try:
             return action()
-        except BusyError:
-            if not self._can_unlock():
+        except BusyError as error:
+            if not is_about_locking(error) or not self._can_unlock():
                 raise
-        self.run("unlock")
+            try:
+                self.run("unlock")
+            except NotWritableError:
+                raise error from None
         return action()
 
     def reading(self, action: Callable[[Sequence[str]], T]) -> T:
@@ -108,7 +111,7 @@ class Repository:
         try:
             return self.locking(lambda: action(()))
         except (NotWritableError, NoSpaceError) as error:
-            if not re.search(r"<lock/|unable to create lock", error.message):
+            if not is_about_locking(error):
                 raise
         return action(("--no-lock",))
 

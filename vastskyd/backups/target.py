@@ -1,7 +1,6 @@
 """Provides the operations on a backup target."""
 
 import io
-import os
 import re
 import tempfile
 from collections.abc import Callable, Sequence
@@ -14,7 +13,8 @@ from typing import Final
 import msgspec
 
 from vastskyd.backups.archive import CHUNK_BYTES, read_pieces
-from vastskyd.backups.failures import NoRepositoryError
+from vastskyd.backups.failures import NoRepositoryError, is_about_locking
+from vastskyd.backups.image_file import new_image
 from vastskyd.backups.listing import (
     CatalogEntry,
     Listing,
@@ -25,6 +25,7 @@ from vastskyd.backups.listing import (
     list_backups,
     list_catalog,
 )
+from vastskyd.backups.manifest_cache import cache_manifest, cached_manifest
 from vastskyd.backups.pieces import (
     MANIFEST_MAX_BYTES,
     MANIFEST_NAME,
@@ -49,10 +50,10 @@ from vastskyd.backups.view import View, open_view
 from vastskyd.model.backup_access import BackupAccess, check_access, target_kind
 from vastskyd.model.errors import (
     DECODE_ERRORS,
+    BusyError,
     ConflictError,
     DamagedError,
     DeviceError,
-    ExistsError,
     InvalidError,
     NoSpaceError,
     NotFoundError,
@@ -270,37 +271,19 @@ class Target:
                     report(done_bytes, backup.data_bytes)
                 run.finish()
 
-        repository.reading(dump)
+        try:
+            repository.reading(dump)
+        except BusyError as error:
+            if not is_about_locking(error):
+                raise
+            # The lock may be that of a destroyed cluster. If it is a prune in progress, the
+            # restore can fail, but restic verifies all data that it returns.
+            dump(["--no-lock"])
 
     def extract(self, backup: Backup, path: Path, progress: Progress | None = None) -> None:
         """Restores into a new sparse file, which gets its name only when it is complete."""
-        if os.path.lexists(path):
-            raise ExistsError(f"{path} exists already", hint="choose another name, or remove it")
-        part = path.with_name(f".{path.name[:50]}.{os.urandom(4).hex()}.part")
-        try:
-            with open(part, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-
-                def write(offset: int, content: bytes) -> None:
-                    file.seek(offset)
-                    file.write(content)
-
-                file.truncate(backup.size_bytes)
-                self.restore(backup, write, progress)
-                file.flush()
-                os.fsync(file.fileno())
-            part.rename(path)
-            directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                os.fsync(directory)
-            finally:
-                os.close(directory)
-        except OSError as error:
-            raise DeviceError(
-                f"cannot write {path}: {error.strerror}", hint="choose another location"
-            ) from None
-        finally:
-            with suppress(OSError):
-                part.unlink()
+        with new_image(path, backup.size_bytes) as write:
+            self.restore(backup, write, progress)
 
     def _repository(self, volume_id: str) -> Repository:
         try:
@@ -356,7 +339,8 @@ class Target:
         bases = [each for each in listing.complete if each.content == source.base_content]
         if bases:
             with suppress(DamagedError, NotFoundError):
-                return f"--parent={bases[-1].id}", self._manifest(bases[-1])
+                cached = cached_manifest(self._cache_dir, bases[-1]) if self._cache_dir else None
+                return f"--parent={bases[-1].id}", cached or self._manifest(bases[-1])
         return "--force", None
 
     def _store(self, source: Source, listing: Listing, view: View, progress: Progress) -> Backup:
@@ -396,6 +380,8 @@ class Target:
             summary=msgspec.convert(summary, Summary, from_attributes=True),
         )
         for backup in list_backups([stored], source.volume.id).complete:
+            if self._cache_dir:
+                cache_manifest(self._cache_dir, backup, encoded)
             progress(data_bytes, data_bytes)
             return backup
         raise DeviceError(f"restic did not read all of {source.device}", hint="try again")

@@ -1,0 +1,227 @@
+"""Tests S3, SFTP and REST targets against private servers on loopback."""
+
+import base64
+import contextlib
+import hashlib
+import os
+import signal
+import socket
+import subprocess
+import threading
+
+import pytest
+from msgspec.structs import replace
+
+from tests.backups.volume import PASSWORD, Volume, children
+from tests.free_port import free_port
+from tests.objects.s3.gateway import KEY, Gateway
+from tests.requirements import require_program
+from tests.waiting import block_until
+from tools import backup_programs
+from vastskyd.backups.target import Target
+from vastskyd.backups.values import Retention
+from vastskyd.model.backup_access import BackupAccess
+from vastskyd.model.errors import CancelledError, DeniedError, NotFoundError, UnreachableError
+
+pytestmark = pytest.mark.long
+
+SSHD_CONFIG = """
+ListenAddress 127.0.0.1:{port}
+HostKey /etc/host
+AuthorizedKeysFile /etc/user.pub
+PasswordAuthentication no
+KbdInteractiveAuthentication no
+StrictModes no
+PidFile none
+PerSourcePenalties no
+Subsystem sftp internal-sftp
+"""
+SSHD_SCRIPT = """
+cd "$0"; mount --bind "$1" etc; mount --bind "$2" home; mount --rbind /dev dev
+mount -t tmpfs tmpfs run; mkdir run/sshd
+exec timeout 600 chroot . /usr/sbin/sshd -D -e -f /etc/sshd_config
+"""
+
+
+@contextlib.contextmanager
+def serving(argv, port):
+    def is_listening():
+        assert server.poll() is None
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    with subprocess.Popen(argv, start_new_session=True) as server:
+        try:
+            block_until(is_listening)
+            yield server
+        finally:
+            os.killpg(server.pid, signal.SIGKILL)
+
+
+@pytest.fixture
+def s3(volume):
+    with Gateway(volume.directory) as gateway:
+        certificate = gateway.certificate.read_text().partition("-----BEGIN PRIVATE")[0]
+        yield BackupAccess(
+            url=f"s3:{gateway.url(tls=True)}/backups/cluster",
+            password=PASSWORD,
+            s3_access_key=KEY.id,
+            s3_secret_key=KEY.secret,
+            ca_certificate=certificate,
+        )
+
+
+@pytest.fixture
+def sftp(volume):
+    """Runs Debian 13's sshd in its unpacked tree, where /home is the volume's folder target."""
+    keygen, port = require_program("ssh-keygen", "openssh-client"), free_port()
+    (etc := volume.directory / "etc").mkdir()
+    for name in ("host", "user"):
+        subprocess.run([keygen, "-qt", "ed25519", "-N", "", "-f", etc / name], check=True)
+    (etc / "passwd").write_text("root:*:0:0::/home:/usr/bin/dash\nsshd:*:99:99::/run/sshd:/\n")
+    (etc / "sshd_config").write_text(SSHD_CONFIG.format(port=port))
+    paths = (backup_programs.unpacked(), etc, volume.folder)
+    with serving(["unshare", "--mount", "sh", "-ec", SSHD_SCRIPT, *paths], port):
+        yield BackupAccess(
+            url=f"sftp://root@127.0.0.1:{port}//home",
+            password=PASSWORD,
+            ssh_key=(etc / "user").read_text().strip(),
+            ssh_known_hosts=f"[127.0.0.1]:{port} {(etc / 'host.pub').read_text()}",
+        )
+
+
+@pytest.fixture
+def rest_server(volume):
+    port, users = free_port(), volume.directory / "htpasswd"
+    users.write_bytes(b"user:{SHA}" + base64.b64encode(hashlib.sha1(b"rest secret").digest()))
+    argv = ["timeout", "600", backup_programs.unpacked() / "usr/bin/restic-rest-server"]
+    argv += [f"--listen=127.0.0.1:{port}", f"--path={volume.folder}", f"--htpasswd-file={users}"]
+    url = f"rest:http://127.0.0.1:{port}"
+    with serving(argv, port) as server:
+        access = BackupAccess(
+            url=url, password=PASSWORD, rest_user="user", rest_password="rest secret"
+        )
+        yield access, server
+
+
+@pytest.fixture
+def rest(rest_server):
+    return rest_server[0]
+
+
+def secrets_of(access):
+    found = (access.password, access.s3_secret_key, access.rest_password, access.ssh_key[40:80])
+    return [each for each in found if each]
+
+
+@pytest.mark.parametrize("kind", ["s3", "sftp", "rest"])
+def test_life_cycle(volume, request, kind):
+    access = request.getfixturevalue(kind)
+    volume.use(access)
+    assert volume.target.initialize() == (kind == "s3")
+    volume.write(1, 20, 71)
+    first = volume.back_up()
+    volume.write(20)
+    second = volume.back_up()
+    assert volume.target.apply_retention(volume.id, Retention(last=1)) == [first]
+    volume.target.prune(volume.id)
+    volume.target.verify(volume.id)
+    volume.check(volume.target.find("data"))
+
+    commands = []
+
+    def record_commands(offset, content):
+        for pid, words in children().items():
+            commands.extend([*words, *(each for line in children(pid).values() for each in line)])
+
+    volume.fill()
+    volume.target.restore(volume.back_up(), record_commands)
+    assert "dump" in commands
+    assert not [secret for secret in secrets_of(access) if secret in " ".join(commands)]
+    with pytest.raises(NotFoundError, match="no backup catalog"):
+        Target(replace(access, url=f"{access.url}/other")).back_up(volume.snapshot())
+    assert volume.target.backups(volume.id)[0] == second
+
+
+@pytest.mark.parametrize(
+    ("kind", "member", "value", "message"),
+    [
+        ("s3", "s3_secret_key", "wrong secret", "rejected the credentials|denies access"),
+        ("s3", "s3_access_key", "wrong id", "rejected the credentials|denies access"),
+        ("s3", "ca_certificate", "", "certificate that is not trusted"),
+        ("sftp", "ssh_known_hosts", "other key", "unknown SSH host key"),
+        ("sftp", "ssh_key", "not a PRIVATE KEY-----", "rejected the credentials"),
+        ("rest", "rest_password", "wrong secret", "rejected the credentials"),
+    ],
+)
+def test_wrong_credentials(volume, request, kind, member, value, message):
+    access = replace(request.getfixturevalue(kind), **{member: value})
+    with pytest.raises(DeniedError, match=message) as caught:
+        Target(access).initialize()
+    assert not [secret for secret in secrets_of(access) if secret in caught.value.message]
+
+
+@pytest.mark.parametrize("listening", [False, True], ids=["refusing", "silent"])
+@pytest.mark.parametrize("kind", ["s3", "sftp", "rest"])
+def test_unreachable_server(programs, kind, listening):
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        if listening:
+            server.listen()
+        host = f"127.0.0.1:{server.getsockname()[1]}"
+        members = {
+            "s3": {
+                "url": f"s3:http://{host}/bucket",
+                "s3_access_key": "id",
+                "s3_secret_key": "key",
+            },
+            "sftp": {
+                "url": f"sftp://root@{host}//home",
+                "ssh_key": "PRIVATE KEY-----",
+                "ssh_known_hosts": "host key",
+            },
+            "rest": {"url": f"rest:http://{host}"},
+        }
+        with pytest.raises(UnreachableError):
+            Target(BackupAccess(password=PASSWORD, **members[kind]), patience_s=2).initialize()
+
+
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP])
+def test_server_fails_during_a_restore(volume, rest_server, fault):
+    access, server = rest_server
+    volume.size_bytes *= 3
+    volume.fill()
+    backup = volume.back_up()
+    with pytest.raises(UnreachableError):
+        Target(access, patience_s=3).restore(backup, lambda *_: os.killpg(server.pid, fault))
+
+
+def test_slow_writer_is_not_mistaken_for_a_silent_target(volume):
+    volume.fill()
+    backup = volume.back_up()
+    offsets = []
+
+    def write(offset, content):
+        if not offsets:
+            threading.Event().wait(4)
+        offsets.append(offset)
+
+    Target(volume.access, patience_s=3).restore(backup, write)
+    assert len(offsets) == len(volume.blocks)
+
+
+def test_cancelling_does_not_wait_for_a_silent_server(programs, tmp_path):
+    cancel = threading.Event()
+    with socket.create_server(("127.0.0.1", 0)) as server, contextlib.ExitStack() as stack:
+        server.settimeout(60)
+
+        def accept_and_cancel():
+            stack.enter_context(server.accept()[0])
+            cancel.set()
+
+        volume = Volume(tmp_path)
+        url = f"rest:http://127.0.0.1:{server.getsockname()[1]}"
+        volume.use(replace(volume.access, url=url), cancel=cancel, patience_s=600)
+        threading.Thread(target=accept_and_cancel).start()
+        with pytest.raises(CancelledError):
+            volume.back_up()
