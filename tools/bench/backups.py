@@ -1,0 +1,187 @@
+"""Measures the backup engine beside restic on the plain image, with a folder as the target.
+
+The image has random data, and is not in the page cache when a backup starts. First backups include
+creating the repository, restores include fsync, and the order alternates between rounds.
+"""
+
+import argparse
+import filecmp
+import os
+import resource
+import subprocess
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from vastskyd.backups.target import Target
+from vastskyd.backups.values import Source, VolumeInfo
+from vastskyd.model.backup_access import BackupAccess
+from vastskyd.model.units import GIB, MIB, format_size, parse_size
+
+PASSWORD = "benchmark"
+VOLUME_ID = "b" * 24
+FIRST, CHANGED, RESTORE = "first backup", "1 % changed", "restore"
+
+
+class Sample(NamedTuple):
+    seconds: float
+    cpu_s: float
+    peak_mib: float
+    """The largest sum of the peak resident sizes of simultaneous processes."""
+
+
+def resident_mib(pid: int) -> float:
+    total = 0.0
+    with suppress(OSError, IndexError):
+        total += int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) / 1024
+        for children in Path(f"/proc/{pid}/task").glob("*/children"):
+            total += sum(resident_mib(int(child)) for child in children.read_text().split())
+    return total
+
+
+def measure(command: Sequence[str | Path], directory: Path) -> Sample:
+    os.sync()
+    with (directory / "image").open("rb") as image:
+        os.posix_fadvise(image.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    before, started_s, peak_mib = (
+        resource.getrusage(resource.RUSAGE_CHILDREN),
+        time.monotonic(),
+        0.0,
+    )
+    with subprocess.Popen(command, cwd=directory, stdout=subprocess.DEVNULL) as child:
+        while child.returncode is None:
+            peak_mib = max(peak_mib, resident_mib(child.pid))
+            with suppress(subprocess.TimeoutExpired):
+                child.wait(0.1)
+    seconds, after = time.monotonic() - started_s, resource.getrusage(resource.RUSAGE_CHILDREN)
+    if child.returncode:
+        raise SystemExit(f"failed: {command}")
+    return Sample(seconds, sum(after[:2]) - sum(before[:2]), peak_mib)
+
+
+def write_random(path: Path, offset: int, length: int) -> None:
+    with path.open("r+b") as file:
+        file.seek(offset)
+        for done in range(0, length, MIB):
+            file.write(os.urandom(min(MIB, length - done)))
+
+
+def changed_range(size_bytes: int) -> tuple[int, int]:
+    return size_bytes // 3, size_bytes // 100
+
+
+def open_target(directory: Path) -> Target:
+    return Target(
+        BackupAccess(url=str(directory / "target"), password=PASSWORD), directory / "cache"
+    )
+
+
+def engine_step(step: str) -> None:
+    """Runs in a process of its own, in the directory of the image."""
+    target, size_bytes = open_target(Path.cwd()), Path("image").stat().st_size
+    if step == RESTORE:
+        target.extract(target.backups(VOLUME_ID)[-1], Path("out/image"))
+        return
+    number = 1 if step == FIRST else 2
+    source = Source(
+        device="image",
+        volume=VolumeInfo(id=VOLUME_ID, name="bench", size_bytes=size_bytes),
+        label=str(number),
+        content=f"{VOLUME_ID}.{number}",
+        made_s=time.time(),
+        mapped=[(0, size_bytes)],
+        changed=[changed_range(size_bytes)],
+        base_content=f"{VOLUME_ID}.{number - 1}",
+    )
+    target.back_up(source)
+
+
+def run_steps(image: Path, *, plain: bool) -> Iterator[tuple[str, Sample]]:
+    with tempfile.TemporaryDirectory(dir=image.parent) as name:
+        directory = Path(name)
+        (directory / "image").hardlink_to(image)
+        (directory / "out").mkdir()
+        restic = f"RESTIC_PASSWORD={PASSWORD} restic --repo target --cache-dir cache"
+        scripts = {
+            FIRST: f"{restic} init && {restic} backup image",
+            CHANGED: f"{restic} backup image",
+            RESTORE: f"{restic} restore latest --target out && sync out/image",
+        }
+        if not plain:
+            open_target(directory).initialize()
+        for step, script in scripts.items():
+            if step == CHANGED:
+                write_random(image, *changed_range(image.stat().st_size))
+            ours = [sys.executable, "-m", "tools.bench.backups", "--step", step]
+            yield step, measure(["sh", "-c", script] if plain else ours, directory)
+        if not filecmp.cmp(image, directory / "out/image", shallow=False):
+            raise SystemExit("the restored image differs")
+
+
+def compare(directory: Path, size_bytes: int, rounds: int) -> None:
+    from tools.bench.objects.__main__ import print_table  # noqa: PLC0415 - not in measured steps
+
+    sizes = {"engine": size_bytes, "restic": size_bytes, "engine, 1/10 size": size_bytes // 10}
+    for size in set(sizes.values()):
+        (directory / str(size)).touch()
+        write_random(directory / str(size), 0, size)
+    samples: dict[str, dict[str, list[Sample]]] = defaultdict(lambda: {name: [] for name in sizes})
+    for number in range(rounds):
+        for name in list(sizes)[:: -1 if number % 2 else 1]:
+            print(f"round {number + 1}: {name}", flush=True)
+            for step, sample in run_steps(directory / str(sizes[name]), plain=name == "restic"):
+                samples[step][name].append(sample)
+    print(
+        f"\n{format_size(size_bytes)}, {os.cpu_count()} cores: median (range) of {rounds} rounds."
+    )
+    for field, title in enumerate(("Seconds", "CPU seconds", "Peak memory, MiB")):
+        rows = {
+            step: {name: [each[field] for each in found] for name, found in row.items()}
+            for step, row in samples.items()
+        }
+        print_table(title, rows, ratio=False)
+    ratios = {
+        "first backup, speed relative to restic (>= 0.8)": ((FIRST, "restic"), (FIRST, "engine")),
+        "restore, speed relative to restic (>= 0.8)": ((RESTORE, "restic"), (RESTORE, "engine")),
+        "1 % changed, time relative to first (<= 0.1)": ((CHANGED, "engine"), (FIRST, "engine")),
+    }
+    rows = {}
+    for title, sides in ratios.items():
+        pairs = list(zip(*(samples[step][name] for step, name in sides), strict=True))
+        rows[title] = {
+            "by time": [above.seconds / below.seconds for above, below in pairs],
+            "by CPU time": [above.cpu_s / below.cpu_s for above, below in pairs],
+        }
+    print_table("Ratio within a round (target)", rows, ratio=False)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="./run bench --backups", description=__doc__)
+    add = parser.add_argument
+    add("--rounds", type=int, default=3)
+    add("--size", type=parse_size, default=3 * GIB, help="the targets are defined for 10G")
+    add("--directory", type=Path, default=Path("build"), help="needs 3.2 times the size")
+    add("--step", choices=(FIRST, CHANGED, RESTORE), help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    if options.step:
+        engine_step(options.step)
+        return
+    if options.rounds < 1 or options.size < MIB or os.geteuid():
+        parser.error("needs root, at least one round and a size of at least 1M")
+    from tools import backup_programs  # noqa: PLC0415 - not in measured steps
+
+    options.directory.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=options.directory.resolve(), prefix="bench-") as name:
+        (programs := Path(name, "programs")).mkdir()
+        os.environ.update(backup_programs.environment(programs))
+        os.environ["PYTHONPATH"] += os.pathsep + str(Path(__file__).resolve().parents[2])
+        compare(Path(name), options.size, options.rounds)
+
+
+if __name__ == "__main__":
+    main()
