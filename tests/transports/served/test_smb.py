@@ -110,7 +110,8 @@ class Server:
     def _commands(self, key: str) -> Iterator[list[str]]:
         assignments = [f"{name}={value}" for name, value in self._environment.items()]
         for line in self._values(key):
-            words = (string.Template(each).substitute(self._environment) for each in line.split())
+            templates = map(string.Template, shlex.split(line))
+            words = (each.substitute(self._environment) for each in templates)
             yield ["env", *assignments, *words]
 
     def _write(self, volume: ServedVolume) -> None:
@@ -130,8 +131,6 @@ class Server:
             ip address add {ADDRESS}/24 dev service
         """)
         self._write(volume)
-        for words in self._commands("ExecStartPre"):
-            self.host.run(*words)
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
             systemd.bind(str(notifications))
             systemd.settimeout(HANG_LIMIT_S)
