@@ -172,6 +172,12 @@ def test_shares_survive_killed_processes_and_move_independently(cluster: Cluster
         keep_writing(writers)
         wait_until_served(cluster, share.name, HEAD)
 
+    old = invocation(share, "net")
+    head.run(f"ip -netns vastsky-{share.id} link delete service")
+    eventually("the link is created again", lambda: invocation(share, "net") not in ("", old), 60)
+    keep_writing(writers)
+    wait_until_served(cluster, share.name, HEAD)
+
     servers = [invocation(share, step) for step in ("nfs", "smb", "address")]
     # An emulated vastskyd needs longer to start than the manager waits by default.
     cluster.settings(rebuild_delay_s=REBUILD_DELAY_S, failover_delay_s=600)
@@ -284,6 +290,19 @@ def test_smb_changes_without_a_flush_survive_a_power_cut(cluster: Cluster) -> No
     client.run(f"touch {SMB}/later && umount {SMB}", 180)
     cluster.power_on(HEAD)
     cluster.online()
+    share.delete()
+
+
+def test_a_share_returns_after_its_only_head_has_rebooted(cluster: Cluster) -> None:
+    client = cluster[CLIENT]
+    share = LabShare(cluster, "docs", f"--head {HEAD} {BOTH}")
+    cluster.ctl("volume set docs --no-standby")
+    writers = share.start_writers(client)
+    cluster.reboot(HEAD)
+    wait_until_served(cluster, share.name, HEAD)
+    keep_writing(writers)
+    finish_writers(writers)
+    client.run(f"umount {NFS} {SMB}", 120)
     share.delete()
 
 
