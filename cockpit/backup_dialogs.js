@@ -6,7 +6,7 @@ import { ApiError, ROOT, objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { exactDuration, format, number, size, timestamp } from "./format.js";
-import { execute } from "./jobs.js";
+import { dryRun, execute } from "./jobs.js";
 import { INTERVALS, intervalLabel } from "./snapshot_dialogs.js";
 import { NAME, copiesField, nameError } from "./volume_dialogs.js";
 
@@ -43,8 +43,9 @@ async function selection(volume, target) {
     if (!targets?.length)
         throw new ApiError("NotFound", _("There is no backup target."), _("Add one on the Backups page."));
     const names = targets.map(each => each.name);
+    const usual = volume?.backups.find(each => each.failures) ?? volume?.backups[0];
     return {
-        values: { volume: volume?.name ?? "", target: target ?? volume?.backups[0]?.target ?? names[0] },
+        values: { volume: volume?.name ?? "", target: target ?? usual?.target ?? names[0] },
         fields: values => [
             !volume && { name: "volume", label: _("Volume"), error: nameError(values.volume) },
             !target && { name: "target", label: _("Backup target"), kind: "select", options: names.map(each => [each, each]) },
@@ -82,6 +83,14 @@ export async function schedule(volume = null, status = null) {
         at: chosen.at, time_zone: chosen.at && zone,
         ...Object.fromEntries(Object.keys(KEEP).map(name => [name, Number(chosen[name])])),
     };
+    const valid = chosen => NAME.test(chosen.volume) && (isOff(chosen) || (isTime(chosen) && areCounts(chosen)));
+    const scheduleRequest = chosen => request(chosen, "SetBackupSchedule", "d", [Number(chosen.every)], options(chosen));
+    const success = chosen => format(_("Saved the backup schedule of volume $0"), chosen.volume);
+    const guarded = send => async (chosen, key) => {
+        if (!status)
+            await requireNoSchedule(chosen);
+        return send(scheduleRequest(chosen), key, success(chosen));
+    };
     openDialog({
         title: volume ? format(_("Backup schedule of volume $0"), volume.name) : _("Schedule backups"),
         button: _("Save"),
@@ -97,16 +106,24 @@ export async function schedule(volume = null, status = null) {
             { name: "every", label: _("Frequency"), kind: "select", options: intervals.map(each => [String(each), intervalLabel(each)]) },
             ...(isOff(chosen) ? [] : scheduleFields(chosen, zone)),
         ],
-        valid: chosen => NAME.test(chosen.volume) && (isOff(chosen) || (isTime(chosen) && areCounts(chosen))),
-        request: chosen => request(chosen, "SetBackupSchedule", "d", [Number(chosen.every)], options(chosen)),
+        valid,
+        check: chosen => valid(chosen) && guarded(dryRun)(chosen),
+        submit: guarded(execute),
         command: chosen => [
             "backup", "schedule", chosen.volume || "VOLUME", "--to", chosen.target,
             ...(isOff(chosen) ? ["--off"] : ["--every", exactDuration(Number(chosen.every))]),
             ...Object.entries(options(chosen)).filter(([name, value]) => value || status?.[name])
                 .flatMap(([name, value]) => [`--${name.replace("_", "-")}`, String(value)]),
         ],
-        success: chosen => format(_("Saved the backup schedule of volume $0"), chosen.volume),
     });
+}
+
+/** A new schedule would replace the retention of an existing one, and could delete its backups. */
+async function requireNoSchedule({ volume, target }) {
+    const { backups } = await api.volume(volume);
+    if (backups.some(each => each.target === target && each.every_s))
+        throw new ApiError("Exists", format(_("Volume $0 already has a schedule for $1."), volume, target),
+            _("Change it with the Schedule button in its row."));
 }
 
 const isTime = ({ at }) => !at || TIME.test(at);

@@ -160,5 +160,6 @@ function volumeCard(backups) {
     const [{ volume: name, volume_id: id, target }] = backups;
     const title = format(_("Backups of volume $0"), name);
     return card(title, { key: id, actions: rowButton(_("Verify"), name, () => dialogs.verify({ id, name }, target)) },
+        h("p", { class: "note" }, _("ID"), " ", id),
         sortedTable({ label: title, columns: BACKUP_COLUMNS, rows: backups, key: backup => backup.id }));
 }

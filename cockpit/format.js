@@ -109,11 +109,10 @@ export function exactDuration(seconds) {
 
 const SHELL_SAFE = /^[-\w@%+=:,.\/]+$/;
 
+export const shellQuote = arg => SHELL_SAFE.test(arg) ? arg : "'" + arg.replaceAll("'", "'\\''") + "'";
+
 /** Returns the vastskyctl command line, quoted for a shell. */
-export function commandLine(args) {
-    const quote = arg => SHELL_SAFE.test(arg) ? arg : "'" + arg.replaceAll("'", "'\\''") + "'";
-    return ["vastskyctl", ...args].map(quote).join(" ");
-}
+export const commandLine = args => ["vastskyctl", ...args].map(shellQuote).join(" ");
 
 /** Splits a list that is separated by commas or spaces. */
 export const splitList = text => text.split(/[\s,]+/).filter(Boolean);

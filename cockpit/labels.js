@@ -104,7 +104,7 @@ const ROLES = { manager: _("manager"), storage: _("storage"), head: _("head") };
 export const roleList = roles => roles.map(role => ROLES[role] ?? role).join(", ");
 
 export const BACKUP_JOBS = {
-    backup: _("Backing up volume $0"),
+    backup: _("Creating backup $0"),
     restore: _("Restoring volume $0"),
     verify: _("Verifying the backups of volume $0"),
     prune: _("Deleting backup data of $0"),

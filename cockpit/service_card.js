@@ -10,8 +10,6 @@ import { volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
-export const isMounted = volume => Boolean(volume.service?.mount_point);
-
 /** The properties that all kinds of services have. */
 export const serviceProperties = ({ service }) => service ? [
     [_("State"), badge(serviceState(service))],

@@ -8,7 +8,7 @@ import {
 import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { eventsCard, loadRecentEvents } from "./events_page.js";
-import { format, number, size } from "./format.js";
+import { format, number, shellQuote, size } from "./format.js";
 import { jobsCard } from "./job_list.js";
 import { serviceState, shareHealth } from "./labels.js";
 import * as dialogs from "./share_dialogs.js";
@@ -89,7 +89,7 @@ function summaryCard(share) {
 const uncHost = address => address.includes(":") ? `${address.replaceAll(":", "-")}.ipv6-literal.net` : address;
 
 const mountCard = share => card(_("Mount commands"), { key: "mount" }, h("div", { class: "credentials" }, properties(
-    [_("Linux, NFS"), share.nfs_source && code(`mount -t nfs -o hard ${share.nfs_source} /mnt`)],
+    [_("Linux, NFS"), share.nfs_source && code(`mount -t nfs -o hard ${shellQuote(share.nfs_source)} /mnt`)],
     [_("Linux, SMB"), share.smb_source && code(`mount -t cifs -o hard,username=USER ${share.smb_source} /mnt`)],
     ["Windows", share.smb && code(`net use Z: \\\\${uncHost(ip(share))}\\${share.name} /user:USER`)])));
 

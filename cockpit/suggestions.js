@@ -1,6 +1,7 @@
 // Turns a problem into a button for the action that resolves it.
 
 import * as api from "./api.js";
+import * as backups from "./backup_dialogs.js";
 import { button } from "./components.js";
 import { withErrorReport } from "./dialog.js";
 import * as disks from "./disk_dialogs.js";
@@ -12,6 +13,7 @@ const _ = cockpit.gettext;
 
 /** For each command: the button's text, the query for its object, and the dialog. */
 const ACTIONS = {
+    "backup create": [_("Back up volume $0"), api.volume, backups.create],
     "node fail": [_("Rebuild now"), api.node, hosts.rebuildNow],
     "node remove": [_("Remove host $0"), api.node, hosts.remove],
     "disk enrol": [_("Enrol disk"), api.disk, disks.enrol],

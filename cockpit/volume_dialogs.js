@@ -33,6 +33,9 @@ export const thinField = () => ({
     help: _("Allocates part of the size now, and more as data is written. Writes block if the disks fill up."),
 });
 
+/** Whether the volume's host mounts it, for services or as a share. */
+export const isMounted = volume => Boolean(volume.service?.mount_point);
+
 /** Addresses the volume by id, so that a request cannot reach another volume that took its name. */
 export const volumeRequest = (volume, member, signature = "", values = [], options = {}) =>
     ({ object: objectPath("volumes", volume.id), member, signature, values, options: api.compact(options) });
@@ -122,8 +125,9 @@ export function detach(volume) {
     openDialog({
         title: format(_("Detach volume $0"), volume.name),
         button: _("Detach"),
-        intro: () => h("p", null, format(
-            _("Removes the device from $0. Unmount it first: a volume that is in use cannot be detached."), volume.head)),
+        intro: () => h("p", null, format(isMounted(volume)
+            ? _("Stops the volume's services on $0, and unmounts it. Clients are blocked until it is attached again.")
+            : _("Removes the device from $0. Unmount it first: a volume that is in use cannot be detached."), volume.head)),
         request: () => volumeRequest(volume, "Detach"),
         command: () => ["volume", "detach", volume.name],
         success: () => format(_("Detached volume $0"), volume.name),
@@ -185,7 +189,8 @@ export function grow(volume) {
         intro: () => h("p", null, format(
             _("The current size is $0. A volume grows online, and cannot shrink."), size(volume.size_bytes))),
         fields: values => [{
-            name: "size", label: _("New size"), help: _("Resize the file system afterwards."),
+            name: "size", label: _("New size"),
+            help: isMounted(volume) ? _("The file system grows automatically.") : _("Resize the file system afterwards."),
             error: sizeError(values.size) ?? (values.size && !valid(values) && _("The new size must be larger.")),
         }],
         valid,

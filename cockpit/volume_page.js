@@ -14,7 +14,7 @@ import { performanceCard } from "./io_graphs.js";
 import * as iscsiDialogs from "./iscsi_dialogs.js";
 import { jobsCard } from "./job_list.js";
 import { legState, volumeHealth } from "./labels.js";
-import { isMounted, serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
+import { serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
 import * as snapshotDialogs from "./snapshot_dialogs.js";
 import { startSampling, statisticsOf, stopSampling } from "./statistics.js";
 import { store } from "./store.js";
@@ -44,7 +44,7 @@ export function view({ volume, jobs, events }) {
         copiesCard(volume),
         snapshotsCard(volume),
         volume.backups && backupsCard(volume),
-        !isMounted(volume) && iscsiCard(volume),
+        !dialogs.isMounted(volume) && iscsiCard(volume),
         volume.backups && volume.initiators.length === 0 && serviceCard(volume),
         eventsCard(events),
     ];
