@@ -11,6 +11,7 @@ from tests.metrics.recording import RULES, Recording, promtool
 from tests.metrics.scraping import Scraper
 from tests.sim import backups, served
 from tests.sim.cluster import SimCluster
+from tests.sim.test_backup_schedules import skip
 from tests.sim.test_cluster import attached, legs_on, simulate
 from tests.sim.test_recover import lose
 from vastskyd.model.api import requests
@@ -224,8 +225,10 @@ def test_late_backup() -> None:
         target = await backups.prepare(cluster, "h2")
         target.grain_s = 600.0
         await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=3600.0))
-        await recording.run(68)
-        recording.check({59: set(), 67.5: {"VastskyBackupLate"}})
+        await recording.run(6)
+        await skip(cluster, 3600.0)
+        await recording.run(6)
+        recording.check({5.5: set(), 11.5: {"VastskyBackupLate"}})
 
     record(body)
 
