@@ -6,17 +6,18 @@ import logging
 import msgspec
 import pytest
 
-from tests.sim import shapes
+from tests.sim import backups, full_pass, shapes, test_cluster
 from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.shares import ADDRESS, LAN, add_user, new_share, served, share_view
-from tests.sim.test_cluster import simulate
 from tests.tiers import long_except
 from vastskyd.manager.commands import dispatch
+from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.serving import NfsNetwork
 from vastskyd.model.cluster.shares import USERS_MAX
 from vastskyd.model.errors import (
+    BusyError,
     ConflictError,
     ExistsError,
     InvalidError,
@@ -26,6 +27,11 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.nt_hash import nt_hash
 from vastskyd.model.units import GIB, TIB
+
+
+def simulate(body, build) -> None:
+    with full_pass.compared():
+        test_cluster.simulate(body, build)
 
 
 async def uninstall(cluster: SimCluster, head: str, **packages: str) -> None:
@@ -204,6 +210,53 @@ def test_a_user_is_added_with_several_managers() -> None:
         assert (await share_view(cluster)).users
 
     simulate(body, lambda: shapes.converged(14, 3, managers=3))
+
+
+def test_older_managers_and_shares_exclude_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        async def set_managers(*names: str) -> None:
+            await cluster.do(requests.SetManagers(managers=names))
+            await asyncio.sleep(15)
+
+        older.add(cluster.world.hosts["n3"].kernel.boot_id)
+        await set_managers("n1", "n2", "n3")
+        cluster.world.power_cut("n3")
+        await asyncio.sleep(15)
+        with pytest.raises(ConflictError, match="not supported on n3"):
+            await cluster.ask(new_share())
+        cluster.power_on("n3")
+        older.add(cluster.world.hosts["n3"].kernel.boot_id)
+        await set_managers("n1")
+        await cluster.do(new_share())
+        assert "n3" not in cluster.state_of("docs").standby
+        with pytest.raises(ConflictError, match="not supported on n3"):
+            await set_managers("n1", "n2", "n3")
+
+    def reported(status: NodeStatus, report, shared=None) -> NodeStatus:
+        report = msgspec.structs.replace(report, mounts=report.boot_id not in older)
+        return with_report(status, report, shared)
+
+    older: set[str] = set()
+    with_report = NodeStatus.with_report
+    monkeypatch.setattr(NodeStatus, "with_report", reported)
+    simulate(body, lambda: shapes.converged(15, 3))
+
+
+def test_a_share_is_backed_up_restored_and_shared_again() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share(head="n2"))
+        await backups.add_target(cluster)
+        await backups.write(cluster, 0, 1, 2, 3, volume="docs")
+        job = await backups.start_copying(cluster, requests.CreateBackup(volume="docs"))
+        with pytest.raises(BusyError, match="is being backed up"):
+            await cluster.ask(requests.DeleteShare(volume="docs"))
+        assert (await cluster.job(job)).state is JobState.DONE
+        await cluster.do(requests.DeleteShare(volume="docs"))
+        await cluster.do(requests.RestoreBackup(backup="docs", name="docs"))
+        await cluster.do(requests.ShareVolume(volume="docs", address=ADDRESS, smb=True))
+        assert served(cluster, cluster.attached_on("docs"))
+
+    simulate(body, lambda: shapes.converged(16, 2))
 
 
 def test_a_clone_is_shared_beside_its_source() -> None:

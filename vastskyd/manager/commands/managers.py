@@ -2,6 +2,7 @@
 
 import msgspec
 
+from vastskyd.manager.commands.service_checks import check_service_managers
 from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import SetManagers
@@ -20,6 +21,7 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     cluster = context.records.the_cluster()
     wanted = tuple(context.records.node(node).id for node in dict.fromkeys(request.managers))
     _check_set(context, cluster, wanted)
+    check_service_managers(context, (node for node in wanted if node not in managers_of(cluster)))
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
         if is_same:

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 from vastskyd.manager.commands.copies import check_reported, older_release
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
@@ -46,9 +47,20 @@ def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -
         )
 
 
+def check_service_managers(context: PlanningContext, managers: Iterable[NodeId]) -> None:
+    """Raises ConflictError if one of the managers would drop the settings of mounted volumes, or
+    could not load the jobs of shares."""
+    records = context.records
+    if any(each.serving and each.serving.mount for each in records.volumes.values()) or any(
+        job.kind is JobKind.SHARE for job in records.jobs.values()
+    ):
+        _check_release(context, managers)
+
+
 def _check_release(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
     statuses = {node: context.node_status[node] for node in nodes}
-    if older := [node for node, each in statuses.items() if each.online and not each.knows_mounts]:
+    known = (node for node, each in statuses.items() if each.online or each.report is not None)
+    if older := [node for node in known if not statuses[node].knows_mounts]:
         check_reported(context, older)
         raise older_release(older, _FEATURE)
 
