@@ -15,11 +15,15 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from msgspec.json import encode
 from msgspec.structs import replace
 
 from tests.backups.volume import PASSWORD, children, restic
+from tests.requirements import require_program
 from tests.waiting import block_until, has_exited
 from vastskyd.backups import view
+from vastskyd.backups.pieces import plan
+from vastskyd.backups.process import Limits
 from vastskyd.backups.target import Target
 from vastskyd.backups.values import Retention
 from vastskyd.model.errors import (
@@ -201,6 +205,32 @@ def test_backup_with_a_read_error_is_never_listed(volume, good, monkeypatch, not
     assert volume.target.apply_retention(volume.id, Retention(last=1)) == []
     assert snapshot_count(volume) == 1
     volume.check(good, volume.back_up())
+
+
+def test_block_device_that_stalls_is_not_mistaken_for_a_silent_target(volume):
+    """The loop device is backed by another view, whose process is stopped for a while."""
+    if not Path("/dev/loop-control").exists():
+        pytest.skip("needs loop devices")
+    losetup = require_program("losetup", "mount")
+    volume.size_bytes = 4 * MIB
+    volume.fill()
+    source = volume.snapshot()
+    manifest = plan(source, 1, None)
+    with contextlib.ExitStack() as stack:
+        backing = stack.enter_context(
+            view.open_view(source.device, 0, Limits(threading.Event(), 60))
+        )
+        piece = Path(backing.mount(encode(manifest) + b"\n"), manifest.piece_path(0))
+        device = subprocess.check_output([losetup, "-rf", "--show", piece], text=True).strip()
+        stack.callback(subprocess.run, [losetup, "--detach", device], check=True)
+        pid = child_with("vastskyd.backups.view_server")
+        resume = threading.Timer(8, os.kill, (pid, signal.SIGCONT))
+        resume.start()
+        stack.callback(resume.join)
+        os.kill(pid, signal.SIGSTOP)
+        target = Target(volume.access, patience_s=2)
+        backup = target.back_up(dataclasses.replace(source, device=device))
+    volume.check(backup)
 
 
 def test_device_that_is_missing_or_too_small(volume):

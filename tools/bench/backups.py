@@ -164,7 +164,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="./run bench --backups", description=__doc__)
     add = parser.add_argument
     add("--rounds", type=int, default=3)
-    add("--size", type=parse_size, default=3 * GIB, help="the targets are defined for 10G")
+    add("--size", type=parse_size, default=2 * GIB, help="the targets are defined for 10G")
     add("--directory", type=Path, default=Path("build"), help="needs 3.2 times the size")
     add("--step", choices=(FIRST, CHANGED, RESTORE), help=argparse.SUPPRESS)
     options = parser.parse_args()

@@ -1,0 +1,19 @@
+"""The backup benchmark runs, and compares what it restores with the image."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.backups.conftest import program_environment  # noqa: F401 - skips without the programs
+
+pytestmark = pytest.mark.long
+
+
+@pytest.mark.usefixtures("program_environment")
+def test_benchmark_reports_three_ratios(tmp_path):
+    options = ("--size=10M", "--rounds=1", f"--directory={tmp_path}")
+    command = [sys.executable, "-m", "tools.bench.backups", *options]
+    printed = subprocess.check_output(command, text=True)
+    assert printed.partition("Ratio within a round")[2].count("relative to") == 3
+    assert not list(tmp_path.iterdir())
