@@ -134,7 +134,10 @@ class FakeRun:
         for backup in self._selected(target)[-1:]:
             self._set(backups=(backup.found,))
             return backup
-        raise NotFoundError(f"{self.work.access.url} has no backup {self.work.selector!r}")
+        raise NotFoundError(
+            f"{self.work.access.url} has no backup {self.work.selector!r}",
+            hint="`vastskyctl backup list` shows the backups",
+        )
 
     def _list(self, target: FakeTarget) -> None:
         keys = {
