@@ -147,7 +147,7 @@ def test_a_share_is_usable_at_once_beside_the_heads_own_servers(cluster: Cluster
         assert cluster[name].run(shown, 120, check=False).stdout == "0\n"
     assert output(head, OWN_STATE) == own_state
     head.run("rpc.nfsd 0 && umount /proc/fs/nfsd && systemctl stop own-smbd", 60)
-    client.run(f"touch {NFS}/later {SMB}/later && umount {NFS} {SMB}", 120)
+    client.run(f"touch {NFS}/later {SMB}/last && umount {NFS} {SMB}", 120)
     share.delete()
 
 
