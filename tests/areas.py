@@ -44,6 +44,7 @@ AREAS = {
         " vastsky-mount@ vastsky-net@ vastsky-address@",
         "/test_share /test_serve_",
     ),
+    "backups": Area("backup", "/test_backups_"),
     "disks": Area(
         "vastskyd/storage/ vastskyd/udev/ rules.d/ /disk",
         "kernel[disks] /test_matrix_disk_ /test_4kn_ /test_single_ /test_neighbours_",
