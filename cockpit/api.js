@@ -8,6 +8,8 @@ const ROWS_PER_PAGE = 200;
 const MAX_EVENTS = 1000;
 const MAX_PROBLEMS = 20;
 const UNKNOWN_OPTION = / has no option '(\w+)'/;
+// The reply of a manager of release 0.3.0 or earlier.
+const UNKNOWN_REQUEST = /there is no request '\w+' here/;
 
 // What the local vastskyd does not support: "Method" or "Method option".
 const unsupported = new Set();
@@ -151,7 +153,7 @@ async function queryIfNew(member, options) {
     } catch (error) {
         if (error.code === "UnknownMethod")
             unsupported.add(member);
-        else if (error.code !== "Conflict")
+        else if (!UNKNOWN_REQUEST.test(error.message))
             throw error;
         return [];
     }

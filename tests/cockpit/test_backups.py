@@ -9,7 +9,7 @@ from tests.cockpit.scripted_cluster import ScriptedCluster
 from tests.cockpit.test_flows import create
 from tests.dbus.fake_backups import FIRST
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import NoSpaceError, UnreachableError
+from vastskyd.model.errors import InvalidError, NoSpaceError, UnreachableError
 from vastskyd.simulator.live.host import SimulatedHost
 
 pytestmark = pytest.mark.long
@@ -147,3 +147,9 @@ def test_the_target_is_read_on_request_and_in_steps(show: Show) -> None:
     cluster.refusals["nas"] = UnreachableError("the NAS does not answer")
     page.click("Reload backups")
     page.shows("The backups could not be read", "NAS does not answer", "Backup target nas")
+
+
+def test_an_older_manager_is_not_reported_as_a_failure(show: Show) -> None:
+    cluster = ScriptedCluster()
+    cluster.fault = InvalidError("there is no request 'list_shares' here")
+    show(cluster).go("shares").shows("Not available in this release")
