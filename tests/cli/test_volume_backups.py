@@ -94,6 +94,19 @@ def test_secrets_come_from_files_and_are_not_printed(
     ]  # fmt: skip
 
 
+def test_key_files_are_sent_with_unix_line_endings(
+    run: Run, cluster: FakeCluster, tmp_path: Path
+) -> None:
+    key, hosts = "-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA\n", "host ssh-ed25519 BBBB\n"
+    (tmp_path / "hosts").write_text(hosts, encoding="utf-8-sig", newline="\r\n")
+    done = run(
+        *ADD, "sftp:me@host:/b", "--generate-password", "--ssh-key-file", "-",
+        "--ssh-known-hosts-file", str(tmp_path / "hosts"), typed=key,
+    )  # fmt: skip
+    assert done.exit_code == 0, done.output
+    assert [(each.ssh_key, each.ssh_known_hosts) for each in changes(cluster)] == [(key, hosts)]
+
+
 def test_a_generated_password_is_shown_once_before_the_job_starts(
     run: Run, cluster: FakeCluster
 ) -> None:
