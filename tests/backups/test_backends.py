@@ -50,7 +50,7 @@ def serving(argv, port):
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", port)) == 0
 
-    with subprocess.Popen(argv, start_new_session=True) as server:
+    with subprocess.Popen(argv, process_group=0) as server:
         try:
             block_until(is_listening)
             yield server

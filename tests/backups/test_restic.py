@@ -40,6 +40,11 @@ def test_restic_does_not_inherit_its_settings_from_the_environment(install, monk
     assert install('echo "[$RESTIC_PASSWORD_COMMAND$AWS_SESSION_TOKEN]"').volumes() == {}
 
 
+def test_restic_stays_in_the_scheduling_group_of_its_caller(install, tmp_path):
+    install(f"cut -d ' ' -f 6 /proc/$$/stat >{tmp_path}/session; echo []").check()
+    assert int((tmp_path / "session").read_text()) == os.getsid(0)
+
+
 def test_failed_listing_is_not_an_empty_one(install):
     target = install("echo 'could not load snapshots: input/output error' >&2; echo []")
     with pytest.raises(DeviceError, match="input/output error"):

@@ -182,7 +182,7 @@ class Process(io.RawIOBase):
 
 
 def kill_group(child: "subprocess.Popen[bytes]") -> None:
-    """Kills a session leader that has not been reaped, and its children. A process in
+    """Kills the process group of a child that has not been reaped. A process in
     uninterruptible I/O is left to exit when that ends."""
     with suppress(ProcessLookupError):
         os.killpg(child.pid, signal.SIGKILL)

@@ -63,6 +63,9 @@ class Repository:
         """Starts a command. It is stopped when the context exits or the calling thread dies."""
         self._limits.check_cancelled()
         program, version = find_restic()
+        # restic would hand the terminal to ssh. Otherwise a new session is avoided, because the
+        # kernel schedules it as a group of its own, regardless of the caller's priority.
+        uses_ssh = target_kind(self._access.url) == "sftp"
         with ExitStack() as stack:
             options, environment = self._settings(stack, version)
             try:
@@ -73,7 +76,8 @@ class Repository:
                     stderr=subprocess.PIPE,
                     cwd=cwd,
                     env=environment | {"PWD": cwd},
-                    start_new_session=True,
+                    start_new_session=uses_ssh,
+                    process_group=None if uses_ssh else 0,
                 )
             except OSError as error:
                 raise DeviceError(f"cannot start restic: {error}") from None

@@ -94,7 +94,7 @@ def open_view(device: str, size_bytes: int, limits: Limits) -> Iterator[View]:
                 pass_fds=[fd],
                 cwd=Path(vastskyd.__file__).parent.parent,
                 env=os.environ | {"LC_ALL": "C.UTF-8"},
-                start_new_session=True,
+                process_group=0,
             )
         except OSError as error:
             raise DeviceError(f"cannot start unshare: {error}") from None
