@@ -77,11 +77,12 @@ async def test_introspection_lists_properties_and_methods(
     assert said.splitlines() == ['s "degraded"', 's "attached"', f"t {VOLUMES[0].size_bytes}"]
     said = await shell(f"busctl introspect {where}", environment)
     assert [line.split()[0] for line in said.splitlines() if "method" in line] == [
-        ".Attach", ".AttachSnapshot", ".Clone", ".Delete", ".DeleteSnapshot", ".Detach",
-        ".DetachSnapshot", ".Failover", ".GetStatistics",
-        ".Grow", ".ListChanges", ".Rename", ".Rollback", ".Scrub", ".Serve",
-        ".SetCopies", ".SetLayout", ".SetSnapshotSchedule", ".SetStandby", ".SetTransport",
-        ".Snapshot", ".StopServing",
+        ".AddShareUser", ".Attach", ".AttachSnapshot", ".Backup", ".Clone", ".Delete",
+        ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".Failover",
+        ".GetStatistics", ".Grow", ".ListChanges", ".RemoveShareUser", ".Rename", ".Rollback",
+        ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCopies", ".SetLayout",
+        ".SetShare", ".SetSharePassword", ".SetSnapshotSchedule", ".SetStandby", ".SetTransport",
+        ".Share", ".Snapshot", ".StopServing", ".Unshare",
     ]  # fmt: skip
 
 

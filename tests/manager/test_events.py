@@ -67,7 +67,8 @@ STATES = {
 
 def made() -> Iterator[tuple[str, str]]:
     """Yields the kinds and severities in the calls that make problems."""
-    for name in ("derived/problems.py", "record_store.py", "recovery_mode.py"):
+    derived = ("derived/problems.py", "derived/backup_views.py")
+    for name in (*derived, "record_store.py", "recovery_mode.py"):
         for node in ast.walk(ast.parse((TOP / "vastskyd/manager" / name).read_text())):
             match node:
                 case ast.Call(

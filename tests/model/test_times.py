@@ -21,12 +21,14 @@ def _below(kind: type[Record]) -> Iterator[type[Record]]:
 
 
 def all_records() -> list[type[Record]]:
-    """Returns the records of all packages, but for the settings, which D-Bus shows as text."""
+    """Returns the records that can reach D-Bus, where the two types have different signatures. It
+    shows the settings as text, and the backup engine's values only through views."""
+    others = ("vastskyd.config.settings", "vastskyd.backups.")
     for module in pkgutil.walk_packages(vastskyd.__path__, "vastskyd."):
-        if not module.name.endswith("__main__"):
+        if not module.name.endswith("__main__") and not module.name.startswith(others):
             importlib.import_module(module.name)
     ours = {each for each in _below(Record) if each.__module__.startswith("vastskyd.")}
-    ours -= {each for each in ours if each.__module__ == "vastskyd.config.settings"}
+    ours -= {each for each in ours if each.__module__.startswith(others)}
     return sorted(ours, key=lambda each: (each.__module__, each.__name__))
 
 

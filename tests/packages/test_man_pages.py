@@ -62,5 +62,5 @@ def test_built_page_matches_its_source(name: str, pages: dict[str, str]) -> None
 @pytest.mark.parametrize("name", SOURCES)
 def test_no_sentence_is_glued_to_the_next(name: str, pages: dict[str, str]) -> None:
     """Neither by go-md2man nor in what it was given."""
-    words = (word for word in rendered(pages[name]) if "org." not in word)
+    words = (word for word in rendered(pages[name]) if "org." not in word and "@" not in word)
     assert [word for word in words if re.search(r"[a-z)][.;:][A-Z]", word)] == []

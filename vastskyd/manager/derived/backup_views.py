@@ -78,32 +78,32 @@ def backup_problems(context: PlanningContext) -> Iterator[Problem]:
     rest."""
     for volume in volumes_with_plans(context):
         for plan in volume.backups:
-            for kind, message, hint in _problems(context, volume, plan):
-                yield Problem(
-                    kind=kind,
-                    severity=Severity.WARNING,
-                    subject_type=SubjectType.VOLUME,
-                    subject=volume.id,
-                    about=volume.name,
-                    message=message,
-                    hint=hint,
-                )
+            yield from _problems(context, volume, plan)
 
 
-def _problems(
-    context: PlanningContext, volume: Volume, plan: BackupPlan
-) -> Iterator[tuple[str, str, str]]:
+def _problems(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Iterator[Problem]:
+    def problem(kind: str, message: str, hint: str) -> Problem:
+        return Problem(
+            kind=kind,
+            severity=Severity.WARNING,
+            subject_type=SubjectType.VOLUME,
+            subject=volume.id,
+            about=volume.name,
+            message=message,
+            hint=hint,
+        )
+
     what = f"volume {volume.name} to {plan.target}"
     if plan.damage:
         hint = f"repair them: `vastskyctl backup verify {volume.name} --repair`"
         message = f"the backups of volume {volume.name} on {plan.target} are damaged"
-        yield "backup-damaged", f"{message}: {plan.damage}", hint
+        yield problem("backup-damaged", f"{message}: {plan.damage}", hint)
     if plan.failures:
         hint = f"try again: `vastskyctl backup create {volume.name} --to {plan.target}`"
         if plan.schedule is not None:
             hint = f"the next attempt is due at {shown_time(next_attempt_s(plan, context.wall_s))}"
-        yield "backup-failed", f"the last backup of {what} failed: {plan.error}", hint
+        yield problem("backup-failed", f"the last backup of {what} failed: {plan.error}", hint)
     elif plan.schedule is not None and is_late(plan, context.wall_s):
         late = format_duration(context.wall_s - plan.schedule.due_s)
         hint = "`vastskyctl job list --running` shows the backups that are running or queued"
-        yield "backup-late", f"the backup of {what} is {late} late", hint
+        yield problem("backup-late", f"the backup of {what} is {late} late", hint)
