@@ -118,7 +118,8 @@ class Volume:
             assert digest(self.restored(backup)) == digest(self.image(backup.content)), backup.name
 
     def locks(self) -> list[Path]:
-        return list(self.folder.glob("*/locks/*"))
+        """A file that restic is still writing, or was killed while writing, is not a lock."""
+        return [each for each in self.folder.glob("*/locks/*") if "-tmp-" not in each.name]
 
     def add_lock(self, lock: dict):
         key = json.loads(restic(self.repository, "cat", "masterkey", "--no-lock"))
