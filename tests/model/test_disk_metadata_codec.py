@@ -272,7 +272,14 @@ def test_settings_are_left_out_where_they_do_not_fit() -> None:
         return msgspec.structs.replace(bare, extents=tuple(changed))
 
     assert decode(encode(with_settings(75), 1))[0] == with_settings(75)
-    assert decode(encode(with_settings(EXTENTS_MAX), 1))[0] == largest(EXTENTS_MAX)
+    full = with_settings(EXTENTS_MAX)
+    small = msgspec.structs.replace(full.extents[0], settings=VolumeSettings(standby=("h1",)))
+    full = msgspec.structs.replace(full, extents=(small, *full.extents[1:]))
+    stored = decode(encode(full, 1))[0].extents
+    assert stored[0] == small, "the largest are omitted first"
+    assert [each.settings for each in stored].count(None) > EXTENTS_MAX / 2
+    bare = tuple(msgspec.structs.replace(each, settings=None) for each in stored)
+    assert bare == largest(EXTENTS_MAX).extents
 
 
 def test_too_many_extents_are_refused() -> None:

@@ -18,7 +18,7 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import ClusterId, DiskId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, DiskDescription
-from vastskyd.model.ondisk.disk_metadata_codec import encode
+from vastskyd.model.ondisk.disk_metadata_codec import encode, unstored_settings
 from vastskyd.model.ondisk.disk_metadata_slots import (
     Current,
     Damaged,
@@ -63,7 +63,8 @@ class EnrolledDisk:
 
     `failed` says why the disk must not be used; empty while it works. `refused_scan` is the number
     of the scan after which a metadata write first failed. `unsure`: the last write returned an
-    error, but may have reached the disk or may still do so.
+    error, but may have reached the disk or may still do so. `unstored` names the
+    volumes whose settings did not fit into the metadata.
     """
 
     block: BlockDevice
@@ -71,6 +72,7 @@ class EnrolledDisk:
     failed: str = ""
     refused_scan: int | None = None
     unsure: bool = False
+    unstored: tuple[str, ...] = ()
     writing: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     @property
@@ -347,6 +349,17 @@ class EnrolledDisks:
                 raise
             enrolled.refused_scan = None
             enrolled.unsure = False
+            enrolled.unstored = unstored_settings(description)
+
+    @property
+    def overflow(self) -> str:
+        """Which settings a rebuild of the database would not find on this host's disks."""
+        return "; ".join(
+            f"{each.path} lacks the settings of {', '.join(each.unstored[:5])}"
+            f"{' and others' * (len(each.unstored) > 5)}, so keep a recent cluster backup"
+            for each in self._present.values()
+            if each.unstored
+        )
 
     def retire_unknown(self, specs: tuple[DiskSpec, ...]) -> None:
         """Marks the cluster's disks that the manager does not list as retired."""

@@ -115,6 +115,7 @@ class StorageRole:
     def problems(self) -> dict[str, str]:
         return {
             "disks cannot be listed": self._enrolled.scan_error,
+            "disk metadata is full": self._enrolled.overflow,
             "volumes are not served by iSCSI": "; ".join(self._cached.values()),
         }
 

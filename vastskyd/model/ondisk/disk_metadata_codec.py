@@ -9,6 +9,7 @@ import struct
 
 import msgspec
 
+from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, InvalidError
 from vastskyd.model.ondisk.disk_metadata import (
     MIRROR_FEATURE,
@@ -16,6 +17,7 @@ from vastskyd.model.ondisk.disk_metadata import (
     SLOT_BYTES,
     SLOT_MAGIC,
     DiskDescription,
+    ExtentRecord,
     problem,
 )
 
@@ -58,10 +60,8 @@ def encode(description: DiskDescription, generation: int) -> bytes:
     if wrong := problem(description):
         raise InvalidError(f"the metadata of disk {description.disk} is invalid: {wrong}")
     body = msgspec.msgpack.encode(description)
-    for without in (_without_settings, _without_snapshots):
-        if len(body) > BODY_MAX_BYTES:
-            description = without(description)
-            body = msgspec.msgpack.encode(description)
+    if len(body) > BODY_MAX_BYTES:
+        body = msgspec.msgpack.encode(_fitted(description))
     if len(body) > BODY_MAX_BYTES:
         raise InvalidError(f"the metadata of disk {description.disk} does not fit its slot")
     version = FORMAT_WITH_FEATURES if description.required_features else FORMAT_VERSION
@@ -70,9 +70,38 @@ def encode(description: DiskDescription, generation: int) -> bytes:
     return fields + _checksum(fields, body + padding) + body + padding
 
 
-def _without_settings(description: DiskDescription) -> DiskDescription:
-    """Omits the volumes' settings, which unlike snapshots can be entered again after a rebuild."""
-    extents = (msgspec.structs.replace(each, settings=None) for each in description.extents)
+def unstored_settings(description: DiskDescription) -> tuple[str, ...]:
+    """Returns the names of the volumes whose settings `encode` omits."""
+    if _excess_bytes(description) <= 0:
+        return ()
+    pairs = zip(description.extents, _fitted(description).extents, strict=True)
+    return tuple(sorted({old.volume_name for old, new in pairs if _has_lost_settings(old, new)}))
+
+
+def _has_lost_settings(old: ExtentRecord, new: ExtentRecord) -> bool:
+    return new.settings is None and old.settings not in (None, VolumeSettings())
+
+
+def _excess_bytes(description: DiskDescription) -> int:
+    return len(msgspec.msgpack.encode(description)) - BODY_MAX_BYTES
+
+
+def _fitted(description: DiskDescription) -> DiskDescription:
+    """Omits settings before snapshots, because they can be entered again after a rebuild."""
+    fitted = _with_fewer_settings(description)
+    if _excess_bytes(fitted) <= 0:
+        return fitted
+    return _with_fewer_settings(_without_snapshots(description))
+
+
+def _with_fewer_settings(description: DiskDescription) -> DiskDescription:
+    """Omits the largest settings until the metadata fits."""
+    extents, excess_bytes = list(description.extents), _excess_bytes(description)
+    sizes = [len(msgspec.msgpack.encode(each.settings)) for each in extents]
+    for index in sorted(range(len(extents)), key=sizes.__getitem__, reverse=True):
+        if excess_bytes > 0 and extents[index].settings is not None:
+            excess_bytes -= sizes[index]
+            extents[index] = msgspec.structs.replace(extents[index], settings=None)
     return msgspec.structs.replace(description, extents=tuple(extents))
 
 
