@@ -124,6 +124,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "AttachSnapshot", "sa{sv}", ["monday", {}], "attach-volume", DATA),
     (VOLUME, "DetachSnapshot", "sa{sv}", ["monday", {}], "attach-volume", DATA),
     (VOLUME, "ServeMount", "a{sv}", [{}], "change-volume", DATA),
+    (VOLUME, "ServeMount", "a{sv}", [{"mkfs": TRUE}], "destroy-data", DATA),
     (VOLUME, "Share", "sa{sv}", ["192.0.2.10/24", {"smb": TRUE}], "manage-shares", DATA),
     (VOLUME, "SetShare", "a{sv}", [{"smb": TRUE}], "manage-shares", DATA),
     (VOLUME, "Unshare", "a{sv}", [{}], "manage-shares", DATA),

@@ -356,7 +356,7 @@ VOLUME = Interface(
         Method(
             "ServeMount", requests.ServeMount,
             "Mounts the volume on its head, with services and an address that follow it.",
-            Action.CHANGE_VOLUME, target=("volume",),
+            Action.CHANGE_VOLUME, destroys=("mkfs",), target=("volume",),
             raises=(ConflictError, NotFoundError),
         ),
         Method(

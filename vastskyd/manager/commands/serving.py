@@ -65,6 +65,12 @@ def stop_serving(context: PlanningContext, request: StopServing) -> None:
     volume = context.records.volume(request.volume)
     if volume.serving is None:
         return
+    if volume.serving.share is not None:
+        raise ConflictError(
+            f"volume {volume.name} is a share",
+            hint=f"`vastskyctl volume detach {volume.name}` stops it; `vastskyctl share delete"
+            f" {volume.name} --keep-volume` removes it with its users",
+        )
     context.records.put(msgspec.structs.replace(volume, serving=None))
     how = " by iSCSI" if volume.serving.mount is None else ""
     message = f"volume {volume.name} is no longer served{how}"
