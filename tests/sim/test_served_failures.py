@@ -353,3 +353,26 @@ def test_a_transient_observation_stops_nothing(
 
     monkeypatch.setattr(FakeDm, "devices", observed)
     simulate(body, hosts)
+
+
+@pytest.mark.parametrize("is_isolated", [True, False], ids=["isolated", "manager-down"])
+def test_a_daemon_without_a_desired_state_withdraws_only_for_held_writes(is_isolated: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await mounted(cluster)
+        await cluster.ask(requests.SetStandby(volume="v", heads=()))
+        steps = steps_on(cluster, "n2")
+        if is_isolated:
+            cluster.world.partition("n2")
+        else:
+            cluster.world.kill_daemon("n1", down_s=30)
+        cluster.world.kill_daemon("n2")
+        write = cluster.spawn(client_write(cluster, "n2", 0, 77))
+        await asyncio.sleep(20)
+        assert (steps.running, steps.reachable) == (True, not is_isolated)
+        cluster.world.heal()
+        await write
+        await until_state(cluster, "serving")
+        assert steps.reachable
+        assert not cluster.world.plan.times("stop")
+
+    simulate(body, hosts)

@@ -34,6 +34,7 @@ from vastskyd.simulator.faults import Fault, FaultKind
 
 N1, N2 = NodeId("n1"), NodeId("n2")
 OTHER_ADDRESS = "192.0.2.11/24"
+CREATED = Mount(created=True)
 
 
 def test_changes_are_applied_without_stopping() -> None:
@@ -59,7 +60,7 @@ def test_changes_are_applied_without_stopping() -> None:
         await cluster.until("renamed", 10, lambda: served_on(cluster, "n2", "w").name == "w")
         served = served_on(cluster, "n2", "w")
         assert (served.size_bytes, served.history) == (48 * MIB, history)
-        assert served.serving == Serving(initiators=(), user="", secret="", mount=Mount())
+        assert served.serving == Serving(initiators=(), user="", secret="", mount=CREATED)
         assert not cluster.world.plan.times("stop")
         await cluster.ask(requests.StopServing(volume="w"))
         await cluster.until("unmounted", 10, lambda: not kernel_of(cluster, "n2").served)
@@ -80,7 +81,7 @@ def test_clients_are_admitted_only_after_the_file_system_is_recorded() -> None:
         assert served_on(cluster, "n2").serving == bare
         await until_state(cluster, "serving")
         serving = served_on(cluster, "n2").serving
-        assert (serving.address, serving.units, serving.mount) == (ADDRESS, (UNIT,), Mount())
+        assert (serving.address, serving.units, serving.mount) == (ADDRESS, (UNIT,), CREATED)
 
     simulate(body, hosts)
 
@@ -312,3 +313,17 @@ def test_a_mount_of_16_tib_grows_and_fails_over() -> None:
         assert served_on(cluster, "n1").size_bytes == 17 * TIB
 
     simulate(body, lambda: hosts(disk_bytes=40 * TIB, hardware=INSTANT, tuning=LARGE_TUNING))
+
+
+@pytest.mark.parametrize("mkfs", [True, False], ids=["created", "found"])
+def test_repeating_mkfs_while_the_volume_is_not_mounted_formats_nothing(mkfs: bool) -> None:
+    """The file system may have lost its signature since, and fsck could still repair it."""
+
+    async def body(cluster: SimCluster) -> None:
+        await mounted(cluster, mkfs=mkfs)
+        await serve(cluster, mkfs=True)
+        await cluster.detach()
+        await serve(cluster, mkfs=True)
+        assert not cluster.state_of("v").serving.mount.create
+
+    simulate(body, hosts)

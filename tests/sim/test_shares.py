@@ -26,6 +26,7 @@ from vastskyd.model.errors import (
     UnreachableError,
 )
 from vastskyd.model.nt_hash import nt_hash
+from vastskyd.model.ondisk import disk_metadata_codec
 from vastskyd.model.units import GIB, TIB
 
 
@@ -384,3 +385,52 @@ def test_a_share_of_16_tib_on_two_hosts(thin: bool) -> None:
     shapes.simulate(
         body, lambda: shapes.converged(13, 2, disk_bytes=10 * TIB, hardware=shapes.INSTANT)
     )
+
+
+def test_only_the_requests_for_shares_remove_one() -> None:
+    """StopServing has a lesser polkit action, and its command asks for no confirmation."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share())
+        with pytest.raises(ConflictError) as raised:
+            await cluster.ask(requests.StopServing(volume="docs"))
+        assert "share delete docs --keep-volume" in raised.value.hint
+
+    simulate(body, lambda: SimCluster(1))
+
+
+def test_heads_outside_the_network_are_refused_and_not_chosen() -> None:
+    async def body(cluster: SimCluster) -> None:
+        cluster.world.hosts["h1"].kernel.networks = ("192.0.2.0/25",)
+        cluster.world.hosts["h2"].kernel.networks = ("192.0.2.0/24",)
+        await asyncio.sleep(15)
+        for heads in ({"head": "h1"}, {"standby": ("h1",)}):
+            with pytest.raises(ConflictError, match="h1 has no interface") as raised:
+                await cluster.ask(new_share(**heads))
+            assert "192.0.2.0/25" in raised.value.hint
+        assert not cluster.state().volumes
+        await cluster.do(new_share())
+        assert cluster.state_of("docs").standby == ("h2",)
+        with pytest.raises(ConflictError, match="h2 has no interface"):
+            await cluster.ask(requests.SetShare(volume="docs", address="192.0.2.10/25"))
+
+    simulate(body, lambda: SimCluster(1))
+
+
+def test_settings_that_a_disk_cannot_store_are_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def problems(cluster: SimCluster) -> str:
+        await asyncio.sleep(10)
+        return " ".join(each.message for each in (await cluster.status()).worst_problems)
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share(size_bytes=8 * 2**20))
+        networks = tuple(views.NfsAccess(network=f"10.0.{n}.0/24") for n in range(32))
+        await cluster.do(requests.SetShare(volume="docs", nfs=networks))
+        for number in range(30):
+            await cluster.ask(add_user(f"user{number}"))
+        assert "settings of docs" in await problems(cluster)
+        await cluster.ask(requests.UnshareVolume(volume="docs"))
+        assert not await problems(cluster)
+
+    monkeypatch.setattr(disk_metadata_codec, "BODY_MAX_BYTES", 2500)
+    test_cluster.simulate(body, lambda: SimCluster(1))

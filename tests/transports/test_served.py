@@ -41,7 +41,7 @@ class Host:
     def do(self, method, *arguments):
         """Each call is made by a new vastskyd."""
         self.log = []
-        target = ServedVolumes(self, self, self.root, self.root / "proc")
+        target = ServedVolumes(self, self, self.root, self.root / "proc", self.root / "sys")
         return asyncio.run(getattr(target, method)(*arguments))
 
     async def job(self, verb, units):
@@ -228,6 +228,34 @@ def test_a_link_that_was_deleted_with_its_interface_is_created_again(host):
     assert "interface" in status.problem
     host.do("serve", SHARE)
     assert host.log[:2] == ["stop net nfs smb tickle address", "start net"]
+
+
+MOUNT_LINE = "90 30 253:3 / /srv/vastsky/docs {} shared:5 - ext4 /dev/mapper/v {}\n"
+
+
+@pytest.mark.parametrize(
+    ("mounts", "errors", "problem"),
+    [
+        (MOUNT_LINE.format("rw,nosuid", "rw,errors=remount-ro"), 0, ""),
+        (MOUNT_LINE.format("rw", "rw,errors=remount-ro"), 2, "has errors"),
+        (MOUNT_LINE.format("rw", "ro"), 0, "is read-only"),
+        (MOUNT_LINE.format("ro", "rw"), 0, "is read-only"),
+        (MOUNT_LINE.format("rw", "rw,emergency_ro"), 0, "is read-only"),
+        (MOUNT_LINE.format("rw", "rw,shutdown"), 0, "was shut down"),
+        ("1 0 8:1 / / ro - ext4 /dev/sda1 ro\n", 0, "was unmounted"),
+    ],
+)
+def test_a_failed_file_system_is_not_called_ready(host, mounts, errors, problem):
+    host.do("serve", SHARE)
+    for path, text in (("proc/1/mountinfo", mounts), ("sys/fs/ext4/dm-3/errors_count", errors)):
+        (host.root / path).parent.mkdir(parents=True)
+        (host.root / path).write_text(f"{text}")
+    status = host.do("status", ID)
+    assert (status.ready, bool(status.problem)) == (not problem, bool(problem))
+    if problem:
+        with pytest.raises(DeviceError, match=problem):
+            host.do("serve", SHARE)
+        assert "address" in host.running
 
 
 def test_only_root_can_read_the_settings(host):

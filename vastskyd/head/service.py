@@ -168,13 +168,15 @@ class HeadRole:
         self, desired: HeadDesiredState | None, revision: int
     ) -> tuple[HeadReportedState, int]:
         """Observes the devices and starts the next actions of every volume in the background, so
-        that a hanging kernel call delays neither other volumes nor the report. Changes nothing
+        that a hanging kernel call delays neither other volumes nor the report. Changes no device
         until a desired state was received.
 
         Returns the report and the oldest revision from which a running action was planned, or
         `revision` if none is running. The manager relies on that revision.
         """
         if desired is None:
+            if self._server.has_unguided_addresses():
+                self._server.look_unguided(await self._observer.look())
             return HeadReportedState(), 0
         if desired is not self._desired or self._acts or self._background:
             self._forget(desired)
@@ -195,7 +197,7 @@ class HeadRole:
             or bool(copy_progress(observed))
         )
         await self._throttle.adjust(desired, observed, self._clock.monotonic_s())
-        await self._server.check_packages()
+        await self._server.check_host()
         settled, self._settled = self._settled, None
         if (
             settled is not None
@@ -242,6 +244,7 @@ class HeadRole:
             ),
             missing_packages=self._server.missing_packages,
             allowed_units=self._server.allowed_units,
+            networks=self._server.networks,
         )
 
     @property

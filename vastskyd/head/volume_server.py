@@ -9,7 +9,7 @@ import msgspec
 
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
-from vastskyd.head.planning.serving import ServiceGoal, service_goal
+from vastskyd.head.planning.serving import ServiceGoal, service_goal, waits_for_a_leg
 from vastskyd.head.volume_services import VolumeServices, retry_delay_s
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
@@ -49,6 +49,7 @@ class VolumeServer:
         self._dead_after_s = dead_after_s
         self._changed = changed
         self._specs: dict[VolumeId, VolumeSpec] = {}
+        self._found: dict[VolumeId, ServedVolume] = {}
         self._services: dict[VolumeId, VolumeServices] = {}
         self._stalls: dict[VolumeId, _Stall] = {}
         self._listing: asyncio.Task[None] | None = None
@@ -57,6 +58,7 @@ class VolumeServer:
         self._packages_due_s = -math.inf
         self.allowed_units: tuple[str, ...] = ()
         self.missing_packages: tuple[tuple[str, str], ...] = ()
+        self.networks: tuple[str, ...] = ()
 
     async def stop(self) -> None:
         """Stops the background tasks. Served volumes stay served."""
@@ -72,10 +74,9 @@ class VolumeServer:
     ) -> None:
         """Updates the goals. Must precede the actions of `plans`, so that no step starts after a
         fenced volume's clients were disconnected."""
-        if self._listing is None:
-            self._listing = asyncio.create_task(self._adopt(), name="served volumes")
-        if not self._is_listed:
+        if not self._has_listed():
             return
+        self._found = {}
         self._specs = {spec.id: spec for spec in desired.volumes}
         self._services = {v: each for v, each in self._services.items() if not each.finished}
         served = [spec.id for spec in desired.volumes if spec.serving is not None]
@@ -92,6 +93,26 @@ class VolumeServer:
             if volume in self._services:
                 self._services[volume].set_goal(goal)
 
+    def has_unguided_addresses(self) -> bool:
+        """Returns whether an earlier vastskyd left addresses, and no desired state has arrived."""
+        return self._has_listed() and any(each.serving.address for each in self._found.values())
+
+    def look_unguided(self, observed: ObservedDevices) -> None:
+        """Withdraws addresses without a desired state. The head then drops no leg, so any lost leg
+        holds the writes. Only a desired state brings an address back."""
+        now_s = self._clock.monotonic_s()
+        stalls, self._stalls = self._stalls, {}
+        for volume, served in self._found.items():
+            if served.serving.address and waits_for_a_leg(volume, observed):
+                stall = self._stalls[volume] = stalls.get(volume) or _Stall(now_s, now_s)
+                if now_s >= self._withdrawal_s(stall):
+                    self._services[volume].set_goal(ServiceGoal(served, withdrawn=True))
+
+    def _has_listed(self) -> bool:
+        if self._listing is None:
+            self._listing = asyncio.create_task(self._adopt(), name="served volumes")
+        return self._is_listed
+
     async def _adopt(self) -> None:
         """Finds the volumes that an earlier vastskyd has served."""
         failures = 0
@@ -99,6 +120,7 @@ class VolumeServer:
             try:
                 for each in await self._target.served():
                     self._add(each.volume, each)
+                    self._found[each.volume] = each
                 self._is_listed, self._listing_problem = True, ""
             except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
                 self._listing_problem = as_vastsky_error("list the served volumes", raised).message
@@ -177,17 +199,18 @@ class VolumeServer:
 
     # --- reports ------------------------------------------------------------------------
 
-    async def check_packages(self) -> None:
+    async def check_host(self) -> None:
         if self._clock.monotonic_s() < self._packages_due_s:
             return
         self._packages_due_s = self._clock.monotonic_s() + _PACKAGES_AGAIN_S
         try:
             missing = tuple(sorted((await self._target.missing_packages()).items()))
+            networks = await self._target.networks()
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             log.warning("%s", as_vastsky_error("find the installed servers", raised).message)
             return
-        if missing != self.missing_packages:
-            self.missing_packages = missing
+        if (missing, networks) != (self.missing_packages, self.networks):
+            self.missing_packages, self.networks = missing, networks
             self._changed()
 
     def with_report(self, spec: VolumeSpec, status: VolumeStatus) -> VolumeStatus:
@@ -206,7 +229,7 @@ class VolumeServer:
             spec = self._specs.get(volume)
             if not services.is_mount:
                 exports.append(services.problem)
-            elif spec is None or spec.serving is None:
+            elif volume not in self._found and (spec is None or spec.serving is None):
                 mounts.append(services.problem)
         return {
             "volumes are not served by iSCSI": "; ".join(filter(None, exports)),

@@ -62,6 +62,10 @@ class VolumeTarget(Protocol):
         """Maps each of "nfs" and "smb" whose server is not installed to the package's name.
         Every head calls this every few seconds, so it must not start a process."""
 
+    async def networks(self) -> tuple[str, ...]:
+        """Returns the networks in which this host can add a floating address; none if they are not
+        known. It is called as often as `missing_packages`."""
+
     async def serve(self, volume: ServedVolume) -> None:
         """Starts the steps that are not running, and returns when the volume is ready.
 

@@ -1,12 +1,15 @@
 """Runs steps.bash in private namespaces, with loop devices and virtual links."""
 
+import sys
+
 import pytest
 from msgspec.structs import replace
 
 from tests.kernel.loops import loop_device
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
-from tests.transports.test_served import ID, SERVICE, SHARE
+from tests.transports.test_served import ID, ISCSI, SERVICE, SHARE
+from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Mount
 from vastskyd.model.units import MIB
 from vastskyd.transports.served import plan
@@ -194,3 +197,27 @@ def test_a_daemon_that_ends_while_nfsd_starts_is_noticed(head):
         unshare() { while kill -0 $! 2>/dev/null; do /bin/true; done; }
         systemd-notify() { echo ready; }"""
     assert head.step("nfs_run", stubs) == "rpc.mountd did not start\n"
+
+
+@pytest.mark.parametrize("state", ["running", "stopping"])
+def test_a_shutdown_resets_iscsi_connections_while_the_address_exists(head, state, tmp_path):
+    head.sh("ip link add name lan type veth peer name other; ip address add 192.0.2.1/24 dev lan")
+    head.configure(ISCSI)
+    assert head.step("address_start", "arping() { :; }") == ""
+    log = tmp_path / "ss"
+    stubs = f"""systemctl() {{ echo {state}; return 1; }}
+        ss() {{ {{ echo "$*"; ip -brief address; }} >{log}; return 1; }}"""
+    assert head.step("address_stop", stubs) == ""
+    assert "192.0.2.10" not in head.sh("ip -brief address")
+    assert log.exists() == (state == "stopping")
+    if log.exists():
+        assert f"src 192.0.2.10:{SERVED_PORT}" in log.read_text()
+        assert "192.0.2.10/24" in log.read_text()
+
+
+def test_the_networks_are_those_in_which_an_address_can_be_added(head):
+    head.sh("ip link add name lan type veth peer name other; ip link set lo up")
+    for address in ("192.0.2.1/24", "192.0.2.2/24", "198.51.100.1/32"):
+        head.sh(f"ip address add {address} dev lan")
+    code = "from vastskyd.kernel.networks import networks; print(*networks())"
+    assert head.sh(f"{sys.executable} -c '{code}'") == "192.0.2.0/24\n"

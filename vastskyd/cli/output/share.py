@@ -49,6 +49,9 @@ def show_share(share: views.ShareView) -> None:
             ("Users", ", ".join(user.name for user in share.users)),
         )
     )
+    if not share.head and share.state == "stopped":
+        head = next(iter(share.standby), "HEAD")
+        say(f"\nTo start it: `vastskyctl volume attach {share.name} {head}`")
     _show_mounting(share)
 
 
@@ -63,6 +66,7 @@ def show_started(share: views.ShareView, *, adopted: bool) -> None:
     say(f"share {share.name} is served by {share.head}, and {failover}")
     if adopted:
         say(f"clients see only the directory {mount_point(share.name)}/files on {share.head}")
+        say("the file system's root now belongs to root, and has mode 0710")
     _show_mounting(share)
 
 

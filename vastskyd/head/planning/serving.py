@@ -4,8 +4,9 @@ from collections.abc import Collection
 
 import msgspec
 
-from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.model.cluster.serving import Serving, Share, mount_point
+from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.ports.volume_target import PreviousVersion, ServedVolume
 
@@ -70,6 +71,15 @@ def _versions(spec: VolumeSpec, observed: ObservedDevices) -> tuple[PreviousVers
         PreviousVersion(each.name, observed.snapshot_devices[names[each.device]])
         for each in (() if spec.pool is None else spec.pool.versions)
         if each.device in names
+    )
+
+
+def waits_for_a_leg(volume: VolumeId, observed: ObservedDevices) -> bool:
+    """Returns whether a leg that the volume uses has no path, and queues its I/O."""
+    used = observed.stands_on(volume)
+    return any(
+        kernel_name(leg.device) in used and leg.queues_io and not observed.works(leg)
+        for leg in observed.legs.values()
     )
 
 

@@ -62,15 +62,17 @@ def _changed(context: PlanningContext, volume: Volume, request: ServeMount) -> S
     kept_gateway = old.gateway if address else ""
     owner = mount.owner if request.owner is None else request.owner
     report = None if old.mount is None else service_report(context, volume)
-    # Setting `create` stops the services, which a repeated command must not do.
-    create = mount.create or (request.mkfs and not (report and report.mounted))
+    if request.mkfs and not (mount.create or mount.created):
+        # Setting `create` would stop the services of a volume that is mounted.
+        exists = report is not None and report.mounted
+        mount = msgspec.structs.replace(mount, create=not exists, created=exists)
     return msgspec.structs.replace(
         old,
         address=address,
         gateway=checked_gateway(
             address, kept_gateway if request.gateway is None else request.gateway
         ),
-        mount=Mount(create=create, owner=owner and owner_name(owner)),
+        mount=msgspec.structs.replace(mount, owner=owner and owner_name(owner)),
         units=() if request.no_units else _units(context, volume, request.units) or old.units,
     )
 

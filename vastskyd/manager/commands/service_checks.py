@@ -11,6 +11,7 @@ from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 
 _Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
+_NETWORKS_SHOWN = 8
 _FEATURE = "serving a mounted volume"
 
 
@@ -19,13 +20,17 @@ def check_service_heads(context: PlanningContext, volume: Volume) -> None:
     every manager can store its settings. Offline hosts are checked when they get the volume."""
     if volume.serving is None or volume.serving.mount is None:
         return
+    for head in _online_heads(context, volume):
+        check_service_head(context, head, volume)
+    check_networks(context, volume)
+    _check_release(context, context.records.the_cluster().managers)
+
+
+def _online_heads(context: PlanningContext, volume: Volume) -> list[NodeId]:
     attachment = volume.user_attachment()
     heads = [] if attachment is None else [attachment.head]
     heads += [] if attachment is None or attachment.then is None else [attachment.then]
-    for head in (*heads, *volume.standby):
-        if context.node_status[head].online:
-            check_service_head(context, head, volume)
-    _check_release(context, context.records.the_cluster().managers)
+    return [head for head in (*heads, *volume.standby) if context.node_status[head].online]
 
 
 def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -> None:
@@ -45,6 +50,19 @@ def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -
             hint=f"on {head}, add it to `units` under [serve] in /etc/vastsky/vastskyd.toml, and"
             " run `systemctl reload vastskyd`",
         )
+
+
+def check_networks(context: PlanningContext, volume: Volume) -> None:
+    """Raises ConflictError if one of the volume's heads has no interface for its address. That is
+    no condition for attaching it, because an interface can be missing for a moment."""
+    for head in _online_heads(context, volume):
+        status, serving = context.node_status[head], volume.serving
+        if serving is not None and status.lacks_network(serving):
+            raise ConflictError(
+                f"{head} has no interface in {serving.network}, the network of {serving.address}",
+                hint="choose other heads, or an address and prefix length in one of its networks:"
+                f" {', '.join(status.networks[:_NETWORKS_SHOWN])}",
+            )
 
 
 def check_service_managers(context: PlanningContext, managers: Iterable[NodeId]) -> None:

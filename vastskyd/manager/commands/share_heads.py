@@ -62,7 +62,7 @@ def _ranked(context: PlanningContext, volume: Volume) -> list[Node]:
             not _is_ready(context, node, volume),
             not context.node_status[node.id].online,
             node.id not in volume.standby,
-            not _is_in_network(node, volume),
+            not _is_in_network(context, node, volume),
             len(attached.get(node.id, ())),
             node.id,
         ),
@@ -89,19 +89,23 @@ def _spare(
         for node in ranked
         if node is not head
         and context.node_status[node.id].can_serve(volume)
-        and (_is_in_network(node, volume) or not _is_in_network(head, volume))
+        and not context.node_status[node.id].lacks_network(volume.serving)
+        and (_is_in_network(context, node, volume) or not _is_in_network(context, head, volume))
     )
     return tuple(suitable)[:_CHOSEN_STANDBYS]
 
 
 def _is_ready(context: PlanningContext, node: Node, volume: Volume) -> bool:
     status = context.node_status[node.id]
-    return status.online and node.maintenance is None and status.can_serve(volume)
+    is_able = status.can_serve(volume) and not status.lacks_network(volume.serving)
+    return status.online and node.maintenance is None and is_able
 
 
-def _is_in_network(node: Node, volume: Volume) -> bool:
-    """The manager knows only a node's data networks, so False does not exclude other interfaces."""
+def _is_in_network(context: PlanningContext, node: Node, volume: Volume) -> bool:
+    """Of a head that has not reported its networks, only the data networks are known."""
     if volume.serving is None:
         return False
+    if networks := context.node_status[node.id].networks:
+        return volume.serving.network in networks
     network = ipaddress.ip_interface(volume.serving.address).network
     return any(ipaddress.ip_address(address) in network for address in node.addresses)

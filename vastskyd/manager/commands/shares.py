@@ -8,6 +8,7 @@ import msgspec
 from vastskyd.manager.commands.mounts import check_kind
 from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.commands.service_checks import (
+    check_networks,
     check_service_heads,
     checked_address,
     checked_gateway,
@@ -134,6 +135,8 @@ def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
         changed = msgspec.structs.replace(changed, standby=heads)
     if _needs_more(volume, changed):
         check_service_heads(context, changed)
+    elif request.address:
+        check_networks(context, changed)
     if changed != volume:
         context.records.put(changed)
         message = f"share {volume.name} is changed: {_summary(address, share)}"

@@ -15,6 +15,6 @@ def record_file_systems(context: PlanningContext) -> None:
             continue
         report = service_report(context, volume)
         if report is not None and report.mounted and report.settings == serving.digest():
-            mount = msgspec.structs.replace(serving.mount, create=False)
+            mount = msgspec.structs.replace(serving.mount, create=False, created=True)
             serving = msgspec.structs.replace(serving, mount=mount)
             context.records.put(msgspec.structs.replace(volume, serving=serving))

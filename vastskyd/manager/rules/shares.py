@@ -83,8 +83,9 @@ def _follow_start(context: PlanningContext, job: Job, volume: Volume) -> None:
     elif state is ServiceState.FAILED and report is not None:
         raise DeviceError(
             f"{on.head} cannot serve it: {report.problem}",
-            hint=f"the settings are stored, and {on.head} keeps trying. Remove the cause, or use"
-            f" `vastskyctl share set {volume.name}` or `vastskyctl share delete {volume.name}`",
+            hint=f"the settings are stored, and {on.head} keeps trying. Remove the cause, change"
+            f" a setting such as --address with `vastskyctl share set {volume.name}`, or stop"
+            f" sharing with `vastskyctl share delete {volume.name} --keep-volume`",
         )
     elif state is ServiceState.STARTING and report is not None:
         return  # the head limits the time of its steps; checking a file system can take long

@@ -105,6 +105,16 @@ class NodeStatus(msgspec.Struct, frozen=True):
         """Returns False if the volume is served as a mount, which the node's release cannot do."""
         return volume.serving is None or volume.serving.mount is None or self.knows_mounts
 
+    @property
+    def networks(self) -> tuple[str, ...]:
+        return () if self.report is None else self.report.head.networks
+
+    def lacks_network(self, serving: Serving | None) -> bool:
+        """Returns whether the head is known to have no interface for the floating address."""
+        if serving is None or not (serving.address and self.networks):
+            return False
+        return serving.network not in self.networks
+
     def missing_packages(self, serving: Serving) -> list[str]:
         """Returns the packages that the head lacks for a share."""
         missing = () if self.report is None else self.report.head.missing_packages

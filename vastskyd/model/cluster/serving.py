@@ -2,6 +2,7 @@
 SMB and other services that follow it from head to head."""
 
 import hashlib
+import ipaddress
 import re
 from collections.abc import Mapping
 from enum import StrEnum
@@ -47,6 +48,8 @@ class Mount(SparseRecord):
     create: bool = False
     """Whether to create an ext4 file system if the volume has no signature. The manager clears this
     after the first mount, so that a damaged file system is never overwritten."""
+    created: bool = False
+    """Whether a request to create the file system was fulfilled. A repeated one is ignored."""
     owner: str = ""
     """The user who owns the mount point on every head, whatever its uid is there."""
 
@@ -119,6 +122,11 @@ class Serving(SparseRecord):
     def ip(self) -> str:
         """The floating address without its prefix length."""
         return self.address.partition("/")[0]
+
+    @property
+    def network(self) -> str:
+        """The network of the floating address; empty without one."""
+        return self.address and str(ipaddress.ip_interface(self.address).network)
 
     def digest(self) -> str:
         """Identifies the settings, so that a head can say which ones its report refers to."""

@@ -256,13 +256,15 @@ class VolumeStatus(SparseRecord):
 class HeadReportedState(SparseRecord):
     """The observed state of a head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"missing_packages": 2, "allowed_units": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"missing_packages": 2, "allowed_units": 2, "networks": 2}
 
     volumes: tuple[VolumeStatus, ...] = ()
     missing_packages: tuple[tuple[str, str], ...] = ()
     """Each of "nfs" and "smb" whose server is not installed, with the name of its package."""
     allowed_units: tuple[str, ...] = ()
     """The setting `serve.units`."""
+    networks: tuple[str, ...] = ()
+    """The networks of its interfaces; empty if they are not known."""
 
 
 class NodeReportedState(SparseRecord):

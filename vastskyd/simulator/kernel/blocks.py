@@ -221,6 +221,7 @@ class KernelState:
         self.unservable: set[VolumeId] = set()
         self.broken_units: set[str] = set()
         self.missing_packages: dict[str, str] = {}
+        self.networks: tuple[str, ...] = ()
         self.blocks: dict[str, Block] = {}
         self.links: dict[str, str] = {}
         self.pulled: list[Block] = []

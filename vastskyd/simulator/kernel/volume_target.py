@@ -44,6 +44,9 @@ class FakeVolumeTarget:
         self._door.check()
         return dict(self._kernel.missing_packages)
 
+    async def networks(self) -> tuple[str, ...]:
+        return self._kernel.networks
+
     async def serve(self, volume: ServedVolume) -> None:
         """Like a job of systemd, the start continues if the caller is cancelled or killed."""
         async with self._door.step("volumes.serve"):

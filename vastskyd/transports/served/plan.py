@@ -1,9 +1,9 @@
 """Derives a served volume's units and settings files, and what a change of settings restarts."""
 
-import ipaddress
 import re
 from typing import Final
 
+from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import MOUNT_ROOT, Mount, Share, mount_point
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VolumeId
@@ -112,6 +112,7 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "SNAPSHOTS": " ".join(f"{each.name}={each.device}" for each in volume.versions),
         "UNITS": " ".join(serving.units),
         "ADDRESS": serving.address,
-        "NETWORK": serving.address and str(ipaddress.ip_interface(serving.address).network),
+        "NETWORK": serving.network,
         "GATEWAY": serving.gateway,
+        "ISCSI_PORT": str(SERVED_PORT),
     }

@@ -60,7 +60,8 @@ prepare_file_system() {
         output=$(probe) || status=$?
     fi
     if ((status == 2)); then
-        [[ -n $CREATE_OPTIONS ]] || fail "the volume has no file system"
+        [[ -n $CREATE_OPTIONS ]] || fail "the volume has no file system; use --mkfs for a new" \
+            "volume, or \`fsck.ext4 /dev/vastsky/$NAME\` for a damaged one"
         # mke2fs writes the primary superblock last, so an interrupted run leaves no signature.
         must "create the file system" mkfs.ext4 -q -T default -m 0 -e remount-ro \
             -E "$CREATE_OPTIONS" "$DEVICE"
@@ -329,6 +330,7 @@ address_stop() {
     [[ -e $SETTINGS/announced ]] || return 0
     if [[ -z $MOUNT ]]; then
         local interface
+        reset_initiators
         while read -r _ interface _; do
             must "remove the address" ip address delete "$ADDRESS" dev "$interface"
         done < <(ip -oneline address show to "${ADDRESS%/*}")
@@ -342,6 +344,14 @@ address_stop() {
             "\`systemctl stop vastsky-net@$ID.service\`"
     fi
     rm -f "$SETTINGS/announced"
+}
+
+# At shutdown, the iSCSI target outlives the address, and could no longer close its connections.
+reset_initiators() {
+    local ip=${ADDRESS%/*}
+    [[ $(systemctl is-system-running) == stopping ]] || return 0
+    [[ $ip != *:* ]] || ip=[$ip]
+    ss --tcp --numeric --kill state established src "$ip:$ISCSI_PORT" >/dev/null || true
 }
 
 links_are_down() {

@@ -10,11 +10,12 @@ from pathlib import Path
 
 import msgspec
 
+from vastskyd.kernel.networks import networks
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
-from vastskyd.transports.served import clients, plan
+from vastskyd.transports.served import clients, file_system, plan
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
@@ -27,12 +28,18 @@ _LINK_LOST = "the address was removed together with the head's network interface
 
 class ServedVolumes:
     def __init__(
-        self, iscsi: IscsiVolumes, systemd: Systemd, root: Path = ROOT, proc: Path = Path("/proc")
+        self,
+        iscsi: IscsiVolumes,
+        systemd: Systemd,
+        root: Path = ROOT,
+        proc: Path = Path("/proc"),
+        sys: Path = Path("/sys"),
     ) -> None:
         self._iscsi = iscsi
         self._systemd = systemd
         self._root = root
         self._proc = proc
+        self._sys = sys
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
         return SettingsDirectory(self._root / volume)
@@ -61,6 +68,8 @@ class ServedVolumes:
         mounted = mount is not None and mount.running and directory.has("mounted")
         if self._has_lost_link(applied.volume, states):
             return ServiceStatus(mounted=mounted, problem=_LINK_LOST)
+        if mounted and (problem := file_system.problem(applied.volume, self._proc, self._sys)):
+            return ServiceStatus(mounted=True, problem=problem)
         reachable = directory.has("announced") or not applied.volume.serving.address
         failed = [
             f"{name} {state.failure}; `journalctl -u {name}` has its log"
@@ -96,6 +105,9 @@ class ServedVolumes:
     async def missing_packages(self) -> dict[str, str]:
         return _missing_packages()
 
+    async def networks(self) -> tuple[str, ...]:
+        return networks()
+
     async def serve(self, volume: ServedVolume) -> None:
         directory = self._directory(volume.volume)
         if directory.has("fenced"):
@@ -113,6 +125,9 @@ class ServedVolumes:
             reason = directory.problem() or (await self.status(volume.volume)).problem
             raise DeviceError(reason or error.message, hint=error.hint) from error
         directory.save(Applied(volume, complete=True), {})
+        # The services keep running, because clients may still be able to read.
+        if volume.serving.mount and (reason := file_system.problem(volume, self._proc, self._sys)):
+            raise DeviceError(reason)
 
     async def _stop_outdated(self, old: Applied | None, new: ServedVolume) -> Applied | None:
         """Returns the settings of the units that still run."""

@@ -102,8 +102,8 @@ def create(
 
     With --json: ShareView; Job with --no-wait.
     \f
-    The automatic choice considers the heads that have the NFS and SMB servers. It prefers those
-    with a cluster address in the share's network, and then those with the fewest volumes.
+    The automatic choice considers the heads that have the NFS and SMB servers. They must have an
+    interface in the share's network. It prefers those with the fewest volumes.
     """
     request = requests.CreateShare(
         name=name,
@@ -130,6 +130,9 @@ def adopt(
 
     The volume needs a file system and must not be mounted. Clients see only its directory `files`,
     which is created if necessary. An attached volume keeps its head.
+
+    The head also creates the directory `state`, and changes the file system's root to owner root,
+    group 60999 and mode 0710. Removing the share does not undo that.
 
     \b
     Example:

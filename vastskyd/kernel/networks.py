@@ -1,0 +1,63 @@
+"""Lists the networks of this host's interfaces (rtnetlink(7)). Every head does so every few
+seconds, so this neither starts a process nor imports pyroute2."""
+
+import ipaddress
+import socket
+import struct
+from collections.abc import Iterator
+
+_HEADER = struct.Struct("=IHHII")  # nlmsghdr
+_ADDRESS = struct.Struct("=BBBBI")  # ifaddrmsg
+_ATTRIBUTE = struct.Struct("=HH")  # rtattr
+_RTM_NEWADDR, _RTM_GETADDR = 20, 22
+_REQUEST_DUMP = 0x301
+_IFA_ADDRESS, _IFA_LOCAL = 1, 2
+_NLMSG_DONE = 3
+_NETWORKS_MAX = 256
+
+
+def networks() -> tuple[str, ...]:
+    """Returns the networks that can contain a floating address; none if they are not known."""
+    try:
+        found = {
+            str(each.network)
+            for each in map(_interface, _dump())
+            if each is not None
+            and each.network.num_addresses > 1
+            and not (each.is_loopback or (each.version == 6 and each.is_link_local))
+        }
+    except OSError:
+        return ()
+    return tuple(sorted(found)) if len(found) <= _NETWORKS_MAX else ()
+
+
+def _dump() -> Iterator[bytes]:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as link:
+        link.settimeout(1.0)
+        length = _HEADER.size + _ADDRESS.size
+        link.send(_HEADER.pack(length, _RTM_GETADDR, _REQUEST_DUMP, 1, 0).ljust(length, b"\0"))
+        while True:
+            for kind, body in _items(link.recv(65536), _HEADER):
+                if kind == _NLMSG_DONE:
+                    return
+                if kind != _RTM_NEWADDR:
+                    raise OSError("the kernel did not list its addresses")
+                yield body
+
+
+def _items(data: bytes, header: struct.Struct) -> Iterator[tuple[int, bytes]]:
+    """Yields the type and body of messages or attributes, which are padded to four bytes."""
+    at = 0
+    while at + header.size <= len(data):
+        length, kind, *_ = header.unpack_from(data, at)
+        yield kind, data[at + header.size : at + length]
+        at += (max(length, header.size) + 3) & ~3
+
+
+def _interface(body: bytes) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
+    family, prefix_length, *_ = _ADDRESS.unpack_from(body)
+    attributes = dict(_items(body[_ADDRESS.size :], _ATTRIBUTE))
+    packed = attributes.get(_IFA_LOCAL) or attributes.get(_IFA_ADDRESS)
+    if packed is None or family not in (socket.AF_INET, socket.AF_INET6):
+        return None
+    return ipaddress.ip_interface(f"{ipaddress.ip_address(packed)}/{prefix_length}")

@@ -1,0 +1,43 @@
+"""Detects that a served file system has failed, without accessing its volume."""
+
+from contextlib import suppress
+from pathlib import Path
+
+from vastskyd.model.cluster.serving import mount_point
+from vastskyd.ports.volume_target import ServedVolume
+
+
+def problem(volume: ServedVolume, proc: Path, sys: Path) -> str:
+    """Returns what is wrong with a volume that was mounted, or an empty text."""
+    if failure := _ext4_errors(volume, sys) or _mount_state(volume, proc):
+        return (
+            f"the file system {failure}; to check it and mount it again, run `vastskyctl volume"
+            f" detach {volume.name}` and attach the volume"
+        )
+    return ""
+
+
+def _ext4_errors(volume: ServedVolume, sys: Path) -> str:
+    """In some kernels, an error stops ext4 without changing its mount options (ext4_handle_error
+    in fs/ext4/super.c). e2fsck resets the count."""
+    with suppress(OSError):  # another type of file system
+        if int((sys / "fs/ext4" / Path(volume.device).name / "errors_count").read_bytes()):
+            return "has errors, which the head's kernel log shows"
+    return ""
+
+
+def _mount_state(volume: ServedVolume, proc: Path) -> str:
+    """Reads the host's mounts (proc_pid_mountinfo(5)), since vastskyd's own are read-only."""
+    try:
+        table = (proc / "1/mountinfo").read_text(encoding="ascii", errors="replace")
+    except OSError:
+        return ""
+    path = f" {mount_point(volume.name)} "
+    rows = (line.split(" ") for line in table.split("\n") if path in line)
+    row = next((each for each in rows if each[4] == path.strip()), None)
+    if row is None:
+        return "was unmounted by another program"
+    options = {*row[5].split(","), *row[-1].split(",")}
+    if "shutdown" in options:
+        return "was shut down"
+    return "is read-only" if options & {"ro", "emergency_ro"} else ""
