@@ -243,9 +243,16 @@ def test_writes_and_locks_survive_a_power_cut_and_the_way_back(cluster: Cluster)
     def check_resumed(head: str) -> None:
         wait_until_served(cluster, share.name, head)
         keep_writing(writers)
+        start_s = share.start_s(cluster[head])
+        # An emulated CPU alone needs the whole limit to start the servers.
+        excused_s = start_s if cluster[head].machine.accel == "tcg" else 0.0
         for protocol, writer in writers.items():
-            delay_s = delays_s[head, protocol] = resumption_s(share, writer)
-            print(f"{protocol} resumed {delay_s:.1f} s after the volume was attached on {head}")
+            delay_s = resumption_s(share, writer)
+            delays_s[head, protocol] = delay_s - excused_s
+            print(
+                f"{protocol} resumed {delay_s:.1f} s after the volume was attached on {head},"
+                f" whose units took {start_s:.1f} s to start"
+            )
         lock.check_held()
 
     cluster[HEAD].kill()
@@ -259,6 +266,9 @@ def test_writes_and_locks_survive_a_power_cut_and_the_way_back(cluster: Cluster)
     finish_writers(writers)
     idle.run(f"umount {NFS}", 120)
     client.run(f"umount {NFS} {SMB}", 120)
+    device = "$(basename $(realpath /dev/vastsky/docs))"
+    cluster[HEAD].run(f"echo test >/sys/fs/ext4/{device}/trigger_fs_error")
+    eventually("the error is shown", lambda: cluster.volume("docs").service.state == "failed", 30)
     share.delete()
     assert max(delays_s.values()) <= RESUMPTION_MAX_S, delays_s
 

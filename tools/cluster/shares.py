@@ -58,6 +58,13 @@ class LabShare:
         keep_writing(writers)
         return writers
 
+    def start_s(self, head: Guest) -> float:
+        """Returns the time from the start of the mount until the address was up."""
+        show = "systemctl show -P {}TimestampMonotonic vastsky-{}@" + self.id
+        command = f"{show.format('InactiveExit', 'mount')}; {show.format('ActiveEnter', 'address')}"
+        begun_us, ended_us = map(int, head.run(command, 60).stdout.split())
+        return (ended_us - begun_us) / 1e6
+
     def delete(self) -> None:
         self.cluster.ctl(f"share delete {self.name} --yes", 240)
 
