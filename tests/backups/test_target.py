@@ -4,6 +4,7 @@ import json
 import os
 import random
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -170,6 +171,30 @@ def test_backups_are_found_by_former_names_and_by_id(volume, empty_repository):
     for name in ("data@b9", "--help", "../catalog", ""):
         with pytest.raises(NotFoundError):
             find(name)
+
+
+def test_name_never_selects_another_volume_silently(volume, empty_repository):
+    other = Volume(volume.directory, volume_id="f" * 24).with_repositories(empty_repository)
+    volume.back_up()
+    wanted = other.back_up(label="first")
+    with pytest.raises(ConflictError) as caught:
+        volume.target.find("data")
+    assert f"{other.id}@first" in caught.value.hint
+    volume.name = "old"
+    newest = volume.back_up()
+    assert volume.target.find("data") == wanted
+    with pytest.raises(NotFoundError):
+        volume.target.find(f"data@{newest.label}")
+
+
+def test_backup_registers_its_volume_in_a_replaced_catalog(volume, empty_repository):
+    first = volume.back_up()
+    shutil.rmtree(volume.folder / "catalog")
+    with pytest.raises(NotFoundError, match="no backup catalog"):
+        volume.back_up()
+    volume.with_repositories(empty_repository)
+    second = volume.back_up()
+    assert [volume.target.find(each.name) for each in (first, second)] == [first, second]
 
 
 def test_verify_reports_progress_and_reads_parts(volume):

@@ -129,27 +129,27 @@ class Target:
         return self._listing(volume_id).complete
 
     def find(self, name: str) -> Backup:
-        """Returns the backup VOLUME@LABEL, or the newest of VOLUME, which is a name or an id."""
+        """Returns the backup VOLUME@LABEL, or the newest of VOLUME, which is a name or an id.
+        Raises ConflictError if that applies to several volumes."""
         volume, _, label = name.partition("@")
-        entries = [each for each in self._entries() if volume in (each.name, each.volume_id)]
-        ids = sorted({each.volume_id for each in entries})
-        found: list[Backup] = []
-        if len(ids) <= _NAMESAKES_MAX:
-            for volume_id in ids:
-                backups = self.backups(volume_id)
-                found += [each for each in backups if label in ("", each.label)][-1:]
-            ids = [each.volume_id for each in found]
-        if len(ids) > (1 if label else _NAMESAKES_MAX):
-            raise ConflictError(
-                f"{len(ids)} volumes in the target were named {volume}",
-                hint=f"use a volume id instead of the name: {', '.join(ids[:_NAMESAKES_MAX])}",
-            )
+        entries = self._entries()
+        latest = {each.volume_id: each.name for each in entries}
+        ids = sorted({each.volume_id for each in entries if volume in (each.name, each.volume_id)})
+        if len(ids) > _NAMESAKES_MAX:
+            raise _ambiguous(volume, ids)
+        backups = [b for each in ids for b in self.backups(each) if label in ("", b.label)]
+        named_then = [each for each in backups if each.volume == volume]
+        named_now = [each for each in backups if volume in (each.volume_id, latest[each.volume_id])]
+        matches = (named_then or named_now) if label else (named_now or named_then)
+        found = list({each.volume_id: each for each in matches}.values())
+        if len(found) > 1:
+            raise _ambiguous(volume, [f"{each.volume_id}@{each.label}" for each in found])
         if not found:
             raise NotFoundError(
                 f"backup target {self._access.url} has no backup {name[:200]!r}",
                 hint="`vastskyctl backup list` shows the backups",
             )
-        return max(found, key=lambda each: each.made_s)
+        return found[0]
 
     def describe(self, backup: Backup) -> VolumeInfo:
         return self._manifest(backup).volume
@@ -161,15 +161,12 @@ class Target:
         volume = source.volume
         repository = self._repository(volume.id)
         with open_view(source.device, volume.size_bytes, self._limits) as view:
+            self._register(volume)  # every time: without its entry, no backup can be found
             try:
                 listing = list_backups(repository.snapshots(), volume.id)
             except NoRepositoryError:
                 listing = Listing()
-                self._register(volume)
                 repository.run("init")
-            else:
-                if not listing.complete or listing.complete[-1].volume != volume.name:
-                    self._register(volume)
             for each in listing.complete:
                 if (each.content, each.made_s) == (source.content, source.made_s):
                     return each
@@ -391,6 +388,13 @@ class Target:
         for first in range(0, len(backups), _IDS_PER_COMMAND):
             ids = [each.id for each in backups[first : first + _IDS_PER_COMMAND]]
             repository.locking(partial(repository.run, "forget", "--quiet", "--", *ids))
+
+
+def _ambiguous(volume: str, choices: Sequence[str]) -> ConflictError:
+    return ConflictError(
+        f"{len(choices)} volumes in the target were named {volume}",
+        hint=f"use a volume id instead of the name: {', '.join(choices[:_NAMESAKES_MAX])}",
+    )
 
 
 def _message(line: bytes) -> _Message:
