@@ -9,7 +9,7 @@ from threading import Event
 import msgspec
 import pytest
 
-from tests.backups.volume import Volume
+from tests.backups.volume import VOLUME_ID, Volume
 from vastskyd.backups import job
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, Work
@@ -114,3 +114,31 @@ def test_program_takes_its_secrets_from_the_credential(
     assert results[0].message == "opened the existing catalog"
     assert "password" in results[1].message
     assert results[1].error_code
+
+
+@pytest.mark.parametrize(
+    ("uuid", "is_own"),
+    [
+        (f"VASTSKY-SNAPSHOT-{VOLUME_ID}-7-3", True),
+        (f"VASTSKY-SNAPSHOT-{VOLUME_ID}-6-3", False),
+        (f"VASTSKY-VOLUME-{VOLUME_ID}-3", False),
+        ("LVM-other", False),
+    ],
+)
+def test_stale_link_to_a_reused_device_number_is_not_followed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, uuid: str, is_own: bool
+) -> None:
+    volume = Volume(tmp_path)
+    (tmp_path / f"{volume.id}@7").symlink_to("/dev/null")
+    (tmp_path / "1:3/dm").mkdir(parents=True)
+    (tmp_path / "1:3/dm/uuid").write_text(f"{uuid}\n")
+    monkeypatch.setattr(job, "BLOCK_DEVICES", tmp_path)
+    monkeypatch.setattr(job, "_UDEV_TIMEOUT_S", 0)
+    status = run(volume, Operation.BACK_UP, device=7, volume=described(volume), label="t")
+    assert ("has 0 bytes" if is_own else "udev has not created") in status.message
+
+
+def test_known_folder_that_is_not_mounted_stays_empty(programs, tmp_path: Path) -> None:
+    volume = Volume(tmp_path)
+    assert run(volume, Operation.OPEN, existing=True).error_code == "NotFound"
+    assert not volume.folder.exists()

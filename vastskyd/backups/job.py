@@ -6,6 +6,7 @@ and the result in a file there. Only its devices connect it to the cluster.
 
 import os
 import signal
+import stat
 import sys
 import time
 from collections.abc import Callable
@@ -21,6 +22,7 @@ from vastskyd.backups.target import Target
 from vastskyd.backups.values import Backup, Retention, Source, VolumeInfo
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.cluster.backups import BackedUpVolume, Operation, Work
+from vastskyd.model.device_names import SnapshotDeviceName, VolumeDeviceName
 from vastskyd.model.errors import (
     TEXT_LENGTH_MAX,
     CancelledError,
@@ -43,6 +45,7 @@ from vastskyd.stream.device_writer import VolumeWriter, open_exclusive
 from vastskyd.stream.format import Part
 
 DEVICES: Final = Path("/dev/vastsky") / BY_ID
+BLOCK_DEVICES: Final = Path("/sys/dev/block")
 _REPORT_EVERY_S: Final = 1.0
 _UDEV_TIMEOUT_S: Final = 60.0
 _UDEV_POLL_S: Final = 0.1
@@ -102,8 +105,6 @@ class BackupJob:
         }
         try:
             operations[self._work.operation]()
-        except CancelledError:  # vastskyd ignores the result of a run that it stops
-            self._fail(ConflictError("the job's unit was stopped, as at a shutdown"))
         except VastskyError as error:
             self._fail(error)
         self._report(ended=True)
@@ -129,9 +130,10 @@ class BackupJob:
             self._report()
 
     def _device(self, name: str) -> str:
-        """Waits for udev to create the device's link."""
+        """Waits for udev to create the device's link. An older link may still lead to a device
+        number that another volume has by now."""
         path, deadline_s = self._devices / name, time.monotonic() + _UDEV_TIMEOUT_S
-        while not path.exists():
+        while not path.exists() or _link_name(path) not in (None, name):
             if self._cancel.wait(_UDEV_POLL_S):
                 raise CancelledError("it was cancelled")
             if time.monotonic() > deadline_s:
@@ -141,7 +143,9 @@ class BackupJob:
     # --- operations -----------------------------------------------------------------------
 
     def _open(self) -> None:
-        created = self._target.initialize()
+        if self._work.existing:
+            self._target.check()
+        created = not self._work.existing and self._target.initialize()
         self._set(message="created a new catalog" if created else "opened the existing catalog")
 
     def _back_up(self) -> None:
@@ -266,6 +270,22 @@ class BackupJob:
         page.sort(key=lambda each: each[0])
         more = page[limit - 1][0] if len(page) > limit else more
         self._set(backups=tuple(_found(backup) for _, backup in page[:limit]), next=more)
+
+
+def _link_name(path: Path) -> str | None:
+    """Returns the name below by-id/ that belongs to a device; None if it is an ordinary file."""
+    try:
+        found = path.stat()
+        if stat.S_ISREG(found.st_mode):
+            return None
+        number = f"{os.major(found.st_rdev)}:{os.minor(found.st_rdev)}"
+        uuid = (BLOCK_DEVICES / number / "dm/uuid").read_text().strip()
+    except OSError:
+        return ""
+    if (snapshot := SnapshotDeviceName.parse(uuid)) is not None:
+        return f"{snapshot.volume}@{snapshot.device}"
+    volume = VolumeDeviceName.parse(uuid)
+    return "" if volume is None else volume.volume
 
 
 def _volume(work: Work) -> BackedUpVolume:

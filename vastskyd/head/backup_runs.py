@@ -1,12 +1,15 @@
 """Runs the backup work in a head's desired state, and the listings that users request."""
 
 import asyncio
+import logging
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+import msgspec
+
 from vastskyd.model.cluster.backups import BackupRun, Operation, Work
 from vastskyd.model.device_names import PoolName
-from vastskyd.model.errors import BusyError, InvalidError
+from vastskyd.model.errors import BusyError, DeviceError, InvalidError
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.state.backup_state import (
     BackupsDesiredState,
@@ -18,6 +21,8 @@ from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.host import Clock
 from vastskyd.ports.thin_pools import ThinPools
 from vastskyd.ports.unexpected_errors import as_vastsky_error
+
+_log = logging.getLogger(__name__)
 
 _TICK_S = 1.0
 _RETRY_S = 5.0
@@ -113,7 +118,11 @@ class BackupRuns:
             return RunInput(work=work)
         pool = PoolName(work.volume.id, run.epoch)
         mapped = await self._ranges(pool, work.device, None)
-        changed = await self._ranges(pool, work.device, work.base) if work.base else ()
+        try:
+            changed = await self._ranges(pool, work.device, work.base) if work.base else ()
+        except DeviceError as error:  # a lost base would otherwise fail every later backup too
+            _log.warning("the backup of %s reads all data: %s", work.volume.name, error.message)
+            return RunInput(work=msgspec.structs.replace(work, base=0), mapped=mapped)
         return RunInput(work=work, mapped=mapped, changed=changed)
 
     async def _ranges(

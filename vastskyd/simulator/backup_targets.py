@@ -67,9 +67,9 @@ class FakeRun:
         self._targets = targets
         self.task = kernel.spawn(self._run())
 
-    def kill(self) -> None:
+    def kill(self, error: VastskyError | None = None) -> None:
         self.task.cancel()
-        self._fail(DeviceError("the backup program ended without a result (signal KILL)"))
+        self._fail(error or DeviceError("the backup program ended without a result (signal KILL)"))
 
     def _set(self, **members: object) -> None:
         self.status = msgspec.structs.replace(self.status, **members)
@@ -93,7 +93,8 @@ class FakeRun:
         if self.work.operation is Operation.OPEN:
             is_new = access.url not in self._targets
             self._set(message="created a new catalog" if is_new else "opened the existing catalog")
-            self._targets.setdefault(access.url, FakeTarget(access.password))
+            if not self.work.existing:
+                self._targets.setdefault(access.url, FakeTarget(access.password))
         target = self._targets.get(access.url)
         if target is None or (target.hosts and self._kernel.host not in target.hosts):
             raise NotFoundError(f"{access.url} has no catalog", hint="mount its file system")

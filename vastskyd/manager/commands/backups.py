@@ -56,6 +56,11 @@ KEEP_MAX = 10_000
 _OPENING_MAX = 2
 _TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])")
 _ZONE = re.compile(r"([A-Za-z0-9_+-]{1,30}(/[A-Za-z0-9_+-]{1,30}){0,2})?")
+# In the sandbox of vastsky-backup-job@.service these are private, read-only or inaccessible.
+_UNUSABLE_FOLDERS = (
+    "/boot", "/dev", "/efi", "/etc", "/proc", "/run/vastsky", "/sys", "/tmp", "/usr",  # noqa: S108
+    "/var/lib/vastsky", "/var/lib/vastsky-etcd", "/var/tmp",  # noqa: S108
+)  # fmt: skip
 _WAIT = "wait for it, or cancel it: `vastskyctl job list --running` shows the jobs"
 
 
@@ -66,6 +71,7 @@ def add_target(context: PlanningContext, request: requests.AddBackupTarget) -> J
     name, targets = target_name(request.name), context.records.backup_targets
     access = msgspec.convert(request, BackupAccess, from_attributes=True)
     check_access(access)
+    _check_folder(access.url)
     if name in targets and not request.replace:
         raise ExistsError(
             f"there is a backup target {name} already",
@@ -82,8 +88,25 @@ def add_target(context: PlanningContext, request: requests.AddBackupTarget) -> J
         raise BusyError(f"backup target {', '.join(opening)} is being added", hint=_WAIT)
     if not targets:
         _check_managers(context)
-    work = Work(operation=Operation.OPEN, target=name, access=access)
+    # A new catalog in a known folder would be on the disk of a head that has not mounted it.
+    known = targets[name].access.url if name in targets else ""
+    existing = known.startswith("/") and _normalized(known) == _normalized(access.url)
+    work = Work(operation=Operation.OPEN, target=name, access=access, existing=existing)
     return start_task(context, work, name, wanted_head=_opening_head(context, request))
+
+
+def _normalized(url: str) -> str:
+    """Removes empty and "." components, and appends a slash."""
+    return re.sub(r"/(\.?/)+", "/", f"{url}/")
+
+
+def _check_folder(url: str) -> None:
+    for folder in _UNUSABLE_FOLDERS:
+        if _normalized(url).startswith(f"{folder}/"):
+            raise InvalidError(
+                f"a backup target cannot be below {folder}",
+                hint="use a folder below /mnt or /srv that is mounted from another machine",
+            )
 
 
 def _check_managers(context: PlanningContext) -> None:
@@ -283,4 +306,8 @@ def restore_backup(context: PlanningContext, request: requests.RestoreBackup) ->
     head = _checked_head(context, request.head) if request.head else None
     new = BackedUpVolume(id=new_volume_id(context), name=name, size_bytes=0)
     work = msgspec.structs.replace(work, volume=new)
+    # The target knows only the names that volumes had at their backups.
+    known = context.records.volume_named(work.selector)
+    if known is not None and (plan := plan_of(known, work.target)) and plan.last_backup:
+        work = msgspec.structs.replace(work, selector=known.id)
     return start_task(context, work, name, new.id, head, request.copies)

@@ -1,10 +1,13 @@
 """Describes what the jobs that work on backup targets are doing, or waiting for."""
 
-from vastskyd.manager.rules.backup_tasks import blocker, possible_heads, task_on
+from vastskyd.manager.rules.backup_tasks import blocker, own_volume, possible_heads, task_on
 from vastskyd.manager.state.backups import run_status
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.pool_growth import stall_note
+from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.waiting import waiting_for_nodes
 from vastskyd.model.cluster.backups import BackupTask, Operation
+from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.cluster.records import Role
 
 _ACTIVITIES = {
@@ -22,6 +25,9 @@ def run_progress(context: PlanningContext, task: BackupTask) -> tuple[int, str]:
     activity = f"{_ACTIVITIES.get(work.operation, 'reading from')} {work.target}"
     if status is not None and status.message and not status.ended:
         activity = status.message
+    volume = own_volume(context, task) if work.operation is Operation.RESTORE else None
+    if volume and (pool := pool_report(context, volume)) and pool.condition is PoolCondition.FULL:
+        activity = f"restoring volume {volume.name}, but {stall_note(context, volume, pool)}"
     unreachable = waiting_for_nodes(context, filter(None, [task.head]))
     return 0 if status is None else status.done_bytes, unreachable or f"{task.head} is {activity}"
 

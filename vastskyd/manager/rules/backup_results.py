@@ -53,9 +53,9 @@ def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -
         if volume is not None:
             record_failure(context, volume, work.target, error)
     elif isinstance(error, DamagedError) and work.operation is not Operation.OPEN:
-        if plan is not None:
-            damage = error.message[:_ERROR_LENGTH_MAX]
-            put_plan(context, task.volume, msgspec.structs.replace(plan, damage=damage))
+        if work.operation is Operation.RESTORE:
+            task = msgspec.structs.replace(task, volume=VolumeId(work.selector.partition("@")[0]))
+        _change_plan(context, task, damage=error.message[:_ERROR_LENGTH_MAX])
         message = f"{job.about} on target {work.target}: {error.message}"
         context.event(Severity.ERROR, "backup-damaged", job.subject, message)
     elif work.operation is Operation.MAINTAIN:

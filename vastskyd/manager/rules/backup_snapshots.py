@@ -9,7 +9,13 @@ from datetime import UTC, datetime
 import msgspec
 
 from vastskyd.manager.rules.pools import with_pool, with_step, without_device
-from vastskyd.manager.state.backups import knows_backups, put_plan, start_task, tasks_of
+from vastskyd.manager.state.backups import (
+    knows_backups,
+    put_plan,
+    run_status,
+    start_task,
+    tasks_of,
+)
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pool_growth import snapshot_error
@@ -123,7 +129,9 @@ def _delete_unused(context: PlanningContext, volume: Volume) -> None:
     assert pool is not None  # noqa: S101 - it has the devices
     used = {plan.base for plan in volume.backups} | set(() if report is None else report.snapshots)
     for task in tasks_of(context, volume.id):
-        used |= {task.work.device, 0 if task.run is None else task.run.work.base}
+        used.add(task.work.device)
+        if task.run is not None and run_status(context, task) is None:
+            used.add(task.run.work.base)  # the head is still comparing the two
     for device in set(pool.backups) - used:
         left = tuple(each for each in pool.backups if each != device)
         pool = msgspec.structs.replace(without_device(pool, device), backups=left)

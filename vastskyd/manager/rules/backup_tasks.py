@@ -11,15 +11,22 @@ from vastskyd.manager.rules.attachment import begin_attachment, is_interrupted
 from vastskyd.manager.rules.backup_results import fail_task, record_success, release_source
 from vastskyd.manager.rules.backup_snapshots import older_head
 from vastskyd.manager.rules.detached_repair import RepairCheck
-from vastskyd.manager.state.backups import knows_backups, plan_of, run_status, usable_heads
+from vastskyd.manager.state.backups import (
+    knows_backups,
+    plan_of,
+    run_status,
+    tasks_of,
+    usable_heads,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import has_metadata, pool_report
-from vastskyd.model.cluster.backups import BackupRun, BackupSource, BackupTask, Operation
-from vastskyd.model.cluster.pools import StepKind
+from vastskyd.model.cluster.backups import BackupRun, BackupSource, BackupTask, Keep, Operation
+from vastskyd.model.cluster.pools import Pool, PoolCondition, StepKind
 from vastskyd.model.cluster.records import AttachmentState, Volume, VolumeState
 from vastskyd.model.errors import (
+    CancelledError,
     ConflictError,
     NoSpaceError,
     UnreachableError,
@@ -30,6 +37,7 @@ from vastskyd.model.ids import NodeId
 
 RUNS_MAX = 5
 START_TIMEOUT_S = 600.0
+SHUTDOWN_TIMEOUT_S = 120.0
 
 _WITH_DEVICE = (Operation.BACK_UP, Operation.RESTORE)
 _RESTORES = (Operation.FIND, Operation.RESTORE)
@@ -141,9 +149,19 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
         _requeue(context, task)
     elif task.run is None:
         _start_run(context, task, task.head)
+    elif status is not None and status.error_code == CancelledError.code:
+        _await_shutdown(context, task, task.head)
     elif status is not None and status.ended:
         message = f"on {task.head}: {status.message}"
         fail_task(context, task, from_code(status.error_code, message, status.hint))
+
+
+def _await_shutdown(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
+    """Fails a task whose unit was stopped, unless that was the beginning of a reboot."""
+    waited_s = context.job_waited_s(context.records.jobs[task.id], "shutdown")
+    status = context.node_status[head]
+    if waited_s >= SHUTDOWN_TIMEOUT_S and status.online and status.fresh:
+        fail_task(context, task, ConflictError(f"the job's unit was stopped on {head}"))
 
 
 def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None:
@@ -165,16 +183,27 @@ def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None
         )
     if on is not None and (older := older_head(context, on.head)):
         return older
-    steps = volume.pool.steps
-    if (
-        any(step.number == task.work.device for step in steps)
-        and not any(step.kind is StepKind.DELETE for step in steps)
-        and not any(plan.base for plan in volume.backups)  # these are deleted first
-        and (error := snapshot_error(context, volume))
-    ):
-        message = f"volume {volume.name} cannot get a snapshot: {error.message}"
-        return NoSpaceError(message, hint=error.hint)
-    return None
+    return _lack_of_space(context, task, volume, volume.pool)
+
+
+def _lack_of_space(
+    context: PlanningContext, task: BackupTask, volume: Volume, pool: Pool
+) -> NoSpaceError | None:
+    """Returns an error if the task's snapshot cannot be created, or keeps writes waiting for space.
+    Bases are deleted first, which may free enough."""
+    report = pool_report(context, volume)
+    if any(step.number == task.work.device for step in pool.steps):
+        effect = "cannot get a snapshot"
+    elif report is not None and report.condition is PoolCondition.FULL:
+        effect = "needs the space of the backup's snapshot"
+    else:
+        return None
+    bases = set(pool.backups) - {each.work.device for each in tasks_of(context, volume.id)}
+    if bases or any(step.kind is StepKind.DELETE for step in pool.steps):
+        return None
+    if (error := snapshot_error(context, volume)) is None:
+        return None
+    return NoSpaceError(f"volume {volume.name} {effect}: {error.message}", hint=error.hint)
 
 
 def _is_interrupted(context: PlanningContext, task: BackupTask, head: NodeId) -> bool:
@@ -199,7 +228,8 @@ def _requeue(context: PlanningContext, task: BackupTask) -> None:
         fail_task(context, task, UnreachableError(message, hint="`vastskyctl events` shows why"))
         return
     release_source(context, task)
-    context.job_timers.pop((task.id, "start"), None)
+    for reason in ("start", "shutdown"):
+        context.job_timers.pop((task.id, reason), None)
     context.records.put(msgspec.structs.replace(task, head=None, run=None))
 
 
@@ -217,6 +247,8 @@ def _start_run(context: PlanningContext, task: BackupTask, head: NodeId) -> None
         return
     if volume is not None and (plan := plan_of(volume, work.target)) is not None:
         work = msgspec.structs.replace(work, base=plan.base)
+    if volume is not None and work.keep is not None:
+        work = msgspec.structs.replace(work, keep=_retention(context, task, volume))
     target = context.records.backup_targets.get(work.target)
     if target is not None and work.operation is not Operation.OPEN:
         work = msgspec.structs.replace(work, access=target.access)  # it may have been replaced
@@ -228,6 +260,23 @@ def _start_run(context: PlanningContext, task: BackupTask, head: NodeId) -> None
     context.records.put(
         msgspec.structs.replace(task, run=run, boot_id=report.boot_id, runs=task.runs + 1)
     )
+
+
+def _retention(context: PlanningContext, task: BackupTask, volume: Volume) -> Keep:
+    """Returns the schedule's current retention. Nothing expires while a restore may need it, or
+    while it may be the last backup without damage."""
+    plan = plan_of(volume, task.work.target)
+    if plan is None or plan.schedule is None or plan.damage:
+        return Keep()
+    for other in context.records.backup_tasks.values():
+        target, source = _repository(context, other)
+        # Before the backup is found, its name may be any former name of the volume.
+        may_need = other.work.operation is Operation.FIND or (
+            other.work.operation is Operation.RESTORE and source == volume.id
+        )
+        if may_need and target == plan.target:
+            return Keep()
+    return plan.schedule.keep
 
 
 def _has_device(context: PlanningContext, task: BackupTask, volume: Volume) -> bool:

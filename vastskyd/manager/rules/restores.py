@@ -31,6 +31,8 @@ from vastskyd.model.errors import ConflictError, ExistsError, FailedError, NoSpa
 from vastskyd.model.state.backup_state import FoundBackup
 from vastskyd.model.units import align_up
 
+_DETACH_TIMEOUT_S = 60.0
+
 
 def create_restored_volume(
     context: PlanningContext, task: BackupTask, backup: FoundBackup, original: BackedUpVolume | None
@@ -96,7 +98,8 @@ def finish_restores(context: PlanningContext) -> None:
         if task is not None and not task.outcome:
             continue
         if volume.attachment is not None:
-            _detach(context, volume if task else _without_name(context, volume))
+            kept = volume if task else _without_name(context, volume)
+            _detach(context, kept, complete=task is not None)
         elif task is None:
             _delete(context, volume)
         else:
@@ -112,10 +115,16 @@ def _without_name(context: PlanningContext, volume: Volume) -> Volume:
     return renamed
 
 
-def _detach(context: PlanningContext, volume: Volume) -> None:
+def _detach(context: PlanningContext, volume: Volume, *, complete: bool) -> None:
+    """Writes to a full pool wait forever and keep the device open. Fencing makes them fail."""
     on = volume.attachment
     assert on is not None  # noqa: S101 - checked by the caller
-    if on.state in HEAD_HAS_VOLUME and context.is_dead(on.head):
+    is_stuck = (
+        not complete
+        and on.state is AttachmentState.DETACHING
+        and abs(context.wall_s - on.since_s) >= _DETACH_TIMEOUT_S
+    )
+    if is_stuck or (on.state in HEAD_HAS_VOLUME and context.is_dead(on.head)):
         fence_dead_head(context, volume)
     elif on.state is not AttachmentState.DETACHING:
         begin_detach(context, volume, on)

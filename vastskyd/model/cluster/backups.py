@@ -156,6 +156,8 @@ class Work(SparseRecord):
     after: str = ""
     """The page token of a listing, and the page's size."""
     limit: int = 0
+    existing: bool = False
+    """Opening the target must not create a catalog."""
 
 
 class BackupRun(SparseRecord):
