@@ -10,6 +10,7 @@ import pytest
 
 from tests.metrics.catalogue import METRICS
 from tests.metrics.recording import RULES, promtool
+from vastskyd.manager.derived import service_metrics
 
 DASHBOARD = json.loads(RULES.with_name("dashboard.json").read_text())
 # What Grafana puts in before it asks.
@@ -44,8 +45,13 @@ def test_metrics_and_their_labels_exist(text: str) -> None:
     found = re.findall(r"\b(vastsky_\w+)(?:\{(.*?)\})?", text)
     assert found
     for name, matchers in found:
-        labels = set(re.findall(r"(\w+)=", matchers.replace("!=", "=").replace("=~", "=")))
+        labels = set(re.findall(r'(\w+)(?:=|!=|=~|!~)"', matchers))
         assert labels <= {"job", *METRICS[name].labels}, name
+
+
+def test_services_and_backups_have_panels() -> None:
+    shown = {name for query in queries() for name in re.findall(r"vastsky_\w+", query)}
+    assert shown >= {metric.name for metric in service_metrics.METRICS}
 
 
 def test_variables_name_metrics_that_exist() -> None:
