@@ -1,10 +1,11 @@
 // The card and dialogs for a volume that its host mounts: for services, or as a share.
 
 import { badge, banner, button, card, message, properties } from "./components.js";
-import { openDialog } from "./dialog.js";
+import { openDialog, withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, repeatOption, splitList } from "./format.js";
 import { serviceState } from "./labels.js";
+import { adopt } from "./share_dialogs.js";
 import { shareLink } from "./share_pages.js";
 import { volumeRequest } from "./volume_dialogs.js";
 
@@ -22,7 +23,11 @@ export const serviceProblem = ({ service }) =>
 export function serviceCard(volume) {
     const { service } = volume;
     if (!service) {
-        return card(_("Mounted services"), { key: "service", actions: button(_("Set up"), () => configure(volume)) },
+        const actions = [
+            button(_("Set up"), () => configure(volume)),
+            button(_("Share over NFS or SMB"), withErrorReport(() => adopt(volume))),
+        ];
+        return card(_("Mounted services"), { key: "service", actions },
             h("p", { class: "note" }, _("The volume's host can mount it, and run services that follow it on failover.")));
     }
     const isShare = service.kind === "share";

@@ -44,6 +44,16 @@ const accessFields = ({ nfs }) => [
 const isAccessValid = ({ address, nfs, smb }) =>
     address.trim() && (smb || nfsEntries(nfs).length > 0) && unknownOption(nfs) === undefined;
 
+const accessArguments = ({ address, nfs, smb, head }) => [
+    "--address", address.trim() || "ADDRESS", ...repeatOption("--nfs", nfsEntries(nfs)), ...(smb ? ["--smb"] : []),
+    ...(head ? ["--head", head] : []),
+];
+
+export const automaticHeadField = heads => ({
+    name: "head", label: _("Host"), kind: "select", options: [["", _("Automatic")], ...headOptions(heads)],
+    help: _("Up to two standby hosts are chosen automatically."),
+});
+
 export async function create() {
     const heads = await listHeads();
     openDialog({
@@ -55,10 +65,7 @@ export async function create() {
             { name: "name", label: _("Name"), error: nameError(values.name) },
             sizeField(values.size),
             ...accessFields(values),
-            {
-                name: "head", label: _("Host"), kind: "select", options: [["", _("Automatic")], ...headOptions(heads)],
-                help: _("Up to two standby hosts are chosen automatically."),
-            },
+            automaticHeadField(heads),
             copiesField(),
             thinField(),
         ],
@@ -67,13 +74,32 @@ export async function create() {
             object: ROOT, member: "CreateShare", signature: "sts", values: [name, parseSize(size), address.trim()],
             options: api.compact({ nfs: parseNfs(nfs), smb, head, copies: Number(copies), thin }),
         }),
-        command: ({ name, size, address, nfs, smb, head, copies, thin }) => [
-            "share", "create", name || "NAME", sizeArgument(size), "--address", address.trim() || "ADDRESS",
-            ...repeatOption("--nfs", nfsEntries(nfs)), ...(smb ? ["--smb"] : []), ...(head ? ["--head", head] : []),
+        command: ({ name, size, copies, thin, ...access }) => [
+            "share", "create", name || "NAME", sizeArgument(size), ...accessArguments(access),
             ...(copies === "2" ? [] : ["--copies", copies]), ...(thin ? ["--thin"] : []),
         ],
         success: ({ name }) => format(_("Created share $0"), name),
         goTo: ({ name }) => ["shares", name],
+    });
+}
+
+export async function adopt(volume) {
+    const heads = await listHeads();
+    openDialog({
+        title: format(_("Share volume $0"), volume.name),
+        button: _("Start sharing"),
+        values: { address: "", nfs: "", smb: false, head: "" },
+        intro: () => [
+            h("p", null, _("The volume needs a file system, and must not be mounted. Clients see only its directory “files”.")),
+            h("p", null, _("The root directory of the file system permanently gets the owner root and the mode 0710.")),
+        ],
+        fields: values => [...accessFields(values), !volume.head && automaticHeadField(heads)],
+        valid: isAccessValid,
+        request: ({ address, nfs, smb, head }) =>
+            volumeRequest(volume, "Share", "s", [address.trim()], { nfs: parseNfs(nfs), smb, head }),
+        command: values => ["share", "adopt", volume.name, ...accessArguments(values)],
+        success: () => format(_("Created share $0"), volume.name),
+        goTo: () => ["shares", volume.name],
     });
 }
 

@@ -8,6 +8,7 @@ from tests.cockpit.test_flows import create
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.nt_hash import nt_hash
+from vastskyd.model.units import MIB
 from vastskyd.simulator.live.host import SimulatedHost
 
 pytestmark = pytest.mark.long
@@ -77,6 +78,21 @@ def test_life_of_a_share(host: SimulatedHost, show: Show) -> None:
     page.shows("No shares yet")
     ask = requests.ListVolumes(), views.VolumeList
     page.until("the volume is deleted", lambda: not host.do(lambda c: c.ask(*ask)).volumes)
+
+
+def test_an_existing_volume_is_shared(host: SimulatedHost, show: Show) -> None:
+    old = requests.CreateShare(name="old", size_bytes=40 * MIB, address="10.0.0.50/24", smb=True)
+    host.do(lambda cluster: cluster.run_job(old))
+    host.do(lambda cluster: cluster.ask(requests.UnshareVolume(volume="old"), requests.Done))
+    page = show(host).go("volumes/old")
+    page.click("Share over NFS or SMB")
+    page.shows("Clients see only its directory")
+    page.fill("Floating IP address", "10.0.0.52/24")
+    page.fill("NFS client networks", "10.0.0.0/24,ro")
+    assert_command(page, "share adopt old --address 10.0.0.52/24 --nfs 10.0.0.0/24,ro")
+    page.click("Start sharing")
+    page.shows("Share old", "Serving", "mount -t nfs -o hard 10.0.0.52:/ /mnt")
+    assert not serving(host, "old").share.smb
 
 
 def test_mounted_services_on_the_volume_page(host: SimulatedHost, show: Show) -> None:
