@@ -2,10 +2,12 @@
 
 import msgspec
 import pytest
+from click.shell_completion import ShellComplete
 from msgspec.structs import replace
 
 from tests.cli.conftest import Run
 from tests.dbus.fake_cluster import SERVED, VOLUMES, FakeCluster
+from vastskyd.cli.main import main
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import ServiceKind, ServiceState
 
@@ -100,3 +102,18 @@ def test_show_describes_the_services(run: Run, cluster: FakeCluster) -> None:
     for text in ("failed, 2 clients", "point /srv/vastsky/data", "Problem db.service has failed"):
         assert text in shown.replace(":", "")
     assert "iSCSI" not in shown
+
+
+def test_completion_offers_the_units_that_the_heads_allow(cluster: FakeCluster) -> None:
+    def offered(line: str) -> list[str]:
+        words = ["volume", "serve", *line.split(), "--unit"]
+        return [each.value for each in ShellComplete(main, {}, "", "").get_completions(words, "")]
+
+    allowed = {"m1": ("a", "b", "c"), "m2": ("b", "c"), "other": ("d",)}
+    cluster.nodes = tuple(
+        replace(cluster.nodes[0], id=node, allowed_units=units) for node, units in allowed.items()
+    )
+    cluster.volumes = (replace(VOLUMES[0], head="m1", standby=("m2",)),)
+    assert offered("data --mount") == ["b", "c"]
+    assert offered("data --unit b") == ["c"]
+    assert offered("--mount") == ["a", "b", "c", "d"]

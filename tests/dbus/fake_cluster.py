@@ -210,6 +210,7 @@ class FakeCluster:
         self.steps: list[Job] = [job(state=JobState.DONE)]
         self.events = EVENTS
         self.volumes: tuple[views.VolumeView, ...] = VOLUMES
+        self.nodes: tuple[views.NodeView, ...] = NODES
         self.share = SHARE
         self.targets: tuple[views.BackupTargetView, ...] = (NAS,)
         self.backups: tuple[views.VolumeBackup, ...] = (FIRST, SECOND)
@@ -263,7 +264,7 @@ class FakeCluster:
     def _answer(self, request: Record) -> Record:
         match request:
             case requests.ListNodes(node=name):
-                nodes = _found(NODES, "node", name, lambda each: (each.id,))
+                nodes = _found(self.nodes, "node", name, lambda each: (each.id,))
                 shown, more = page(nodes, lambda each: each.id, request)
                 return views.NodeList(nodes=shown, next=more)
             case requests.ListVolumes(volume=name, head=head):

@@ -170,6 +170,8 @@ def test_a_head_runs_only_the_units_that_it_lists() -> None:
         cluster.members["n2"].retune(POLICY, TUNING)
         view = await until_state(cluster, "failed")
         assert view.problem == f"serve.units in this head's vastskyd.toml does not list {UNIT}"
+        nodes = (await cluster.ask(requests.ListNodes())).nodes
+        assert [UNIT in node.allowed_units for node in nodes[:2]] == [True, False]
         await cluster.until("stopped", 5, lambda: not served_on(cluster, "n2").serving.units)
         assert not served_on(cluster, "n2").serving.address
         await cluster.do(requests.FailoverVolume(volume="v", head=N1))

@@ -113,6 +113,20 @@ def _heads() -> list[str]:
     return [str(node.id) for node in answer.nodes if Role.HEAD in node.roles] if answer else []
 
 
+def unit_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Offers the units that all heads of the command's volume allow. If it has no heads yet, offers
+    those that any node allows."""
+    name = ctx.params.get("name") or next(iter(ctx.args), "")
+    listed = requests.ListVolumes(volume=name, brief=True)
+    found = _ask(listed, views.VolumeList) if name else None
+    heads = {head for each in found.volumes for head in (each.head, *each.standby)} if found else ()
+    answer = _ask(requests.ListNodes(), views.NodeList)
+    nodes = answer.nodes if answer else ()
+    units = {unit for node in nodes for unit in node.allowed_units}
+    units = units.intersection(*(node.allowed_units for node in nodes if node.id in heads))
+    return _matching(sorted(units), ctx, param, incomplete)
+
+
 def _jobs(*, running: bool) -> list[str]:
     answer = _ask(requests.ListJobs(running=running), views.JobList)
     return [str(job.id) for job in answer.jobs] if answer else []

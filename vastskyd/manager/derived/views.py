@@ -205,6 +205,7 @@ def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
         capacity_bytes=space.capacity_bytes,
         used_bytes=space.used_bytes,
         free_bytes=space.free_bytes,
+        allowed_units=node_status.report.head.allowed_units if node_status.report else (),
     )
 
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from vastskyd.cli.completion import volume_names
+from vastskyd.cli.completion import unit_names, volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_now, print_accepted
 from vastskyd.cli.options import RequestOptions, change_options, json_option, not_empty, option
@@ -30,7 +30,8 @@ _PAUSE_S = 0.25
 @option("--mount", is_flag=True, help="Mount the volume on its head instead of exporting it.")
 @option("--mkfs", field=requests.ServeMount.mkfs, is_flag=True)
 @option("--owner", field=requests.ServeMount.owner, metavar="USER")
-@option("--unit", "units", field=requests.ServeMount.units, multiple=True, metavar="UNIT")
+@option("--unit", "units", field=requests.ServeMount.units, multiple=True, metavar="UNIT",
+        shell_complete=unit_names)  # fmt: skip
 @option("--no-units", field=requests.ServeMount.no_units, is_flag=True)
 @option("--gateway", field=requests.ServeMount.gateway, metavar="ADDRESS")
 @option("--no-wait", is_flag=True, help="With --mount, do not wait until the services run.")

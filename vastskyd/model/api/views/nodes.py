@@ -26,6 +26,7 @@ class NodeView(Record):
         "capacity_bytes": 2,
         "used_bytes": 2,
         "free_bytes": 2,
+        "allowed_units": 2,
     }
 
     id: NodeId
@@ -64,6 +65,8 @@ class NodeView(Record):
     free_bytes: int = 0
     """The part of the capacity that can be allocated now; 0 while the node is unreachable or in
     maintenance."""
+    allowed_units: tuple[str, ...] = ()
+    """The systemd units that the node may run for a volume, as it last reported `serve.units`."""
 
 
 class SmartView(Record):
