@@ -8,6 +8,7 @@ from typing import Protocol
 
 import msgspec
 
+from vastskyd.model.cluster.object_services import GatewayReport, ObjectService
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.ids import VolumeId
 
@@ -32,6 +33,8 @@ class ServedVolume(msgspec.Struct, frozen=True):
     history: str = ""
     """Differs in a clone and after a rollback, when clients must not reclaim their NFS locks."""
     versions: tuple[PreviousVersion, ...] = ()
+    objects: ObjectService | None = None
+    """Set for a volume of an object store. Its floating address is in the host's namespace."""
 
 
 class ServiceStatus(msgspec.Struct, frozen=True):
@@ -44,6 +47,8 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     """Which step has failed, and why. Empty while steps are only starting."""
     disconnected: bool = False
     """Whether `disconnect` was called since the last `stop`."""
+    gateway: GatewayReport | None = None
+    """Set while the volume's gateway runs."""
 
 
 class VolumeTarget(Protocol):
@@ -59,8 +64,8 @@ class VolumeTarget(Protocol):
         connection to a mounted volume's floating address."""
 
     async def missing_packages(self) -> dict[str, str]:
-        """Maps each of "nfs" and "smb" whose server is not installed to the package's name.
-        Every head calls this every few seconds, so it must not start a process."""
+        """Maps each of "nfs", "smb", "objects" and "index" whose server is not installed to the
+        package's name. Heads call this every few seconds, so it must not start a process."""
 
     async def networks(self) -> tuple[str, ...]:
         """Returns the networks in which this host can add a floating address; none if they are not

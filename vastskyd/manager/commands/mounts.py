@@ -46,6 +46,7 @@ def check_kind(volume: Volume, kind: ServiceKind) -> None:
         ServiceKind.ISCSI: ("is served over iSCSI", stop),
         ServiceKind.MOUNT: ("is served as a mount", f"change it with --mount, or {stop}"),
         ServiceKind.SHARE: ("is a share", f"change it with `vastskyctl share set {volume.name}`"),
+        ServiceKind.STORE: ("belongs to an object store", "`vastskyctl objects list` shows them"),
     }[volume.serving.kind]
     raise ConflictError(f"volume {volume.name} {what}", hint=hint)
 

@@ -23,6 +23,8 @@ class JobKind(StrEnum):
     CLONE = "clone"  # a new volume is copied from its source
     MAINTAIN = "maintain"  # a host is prepared for maintenance
     SHARE = "share"  # a share is started or changed
+    STORE = "store"  # an object store is created or changed
+    DRAIN = "drain"  # a set of an object store is removed
     MANAGE = "manage"  # the set of managers changes
     TARGET = "target"  # a backup target is added
     BACKUP = "backup"

@@ -14,6 +14,7 @@ from vastskyd.model.cluster.backups import BackupPlan, BackupSource
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
 from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, Record, SparseRecord
 
@@ -463,6 +464,7 @@ class Volume(SparseRecord):
         "backups": 2,
         "backup_source": 2,
         "restoring": 2,
+        "store": 2,
     }
 
     id: VolumeId
@@ -505,6 +507,8 @@ class Volume(SparseRecord):
     backup_source: BackupSource | None = None
     restoring: bool = False
     """A restore has created the volume and has not completed."""
+    store: StoreSettings | None = None
+    """Set for the index volume of an object store."""
 
     def all_segments(self) -> tuple[Segment, ...]:
         return (*self.segments, *self.growing)

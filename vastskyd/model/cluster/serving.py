@@ -10,6 +10,7 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from vastskyd.model.cluster.stores import StorePart
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.record import SparseRecord
 
@@ -29,6 +30,7 @@ class ServiceKind(StrEnum):
     ISCSI = "iscsi"
     MOUNT = "mount"  # mounted for systemd units
     SHARE = "share"  # mounted for NFS or SMB
+    STORE = "store"  # mounted for an object store
 
 
 class ServiceState(StrEnum):
@@ -91,7 +93,13 @@ class Share(SparseRecord):
 class Serving(SparseRecord):
     """The services of a volume. Without `mount`, it is served over iSCSI."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"gateway": 2, "mount": 2, "units": 2, "share": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "gateway": 2,
+        "mount": 2,
+        "units": 2,
+        "share": 2,
+        "store": 2,
+    }
 
     initiators: tuple[str, ...]
     """The IQNs of the allowed iSCSI initiators."""
@@ -108,6 +116,7 @@ class Serving(SparseRecord):
     units: tuple[str, ...] = ()
     """The systemd services that run while the volume is mounted."""
     share: Share | None = None
+    store: StorePart | None = None
 
     def __repr__(self) -> str:
         return _repr_without(self, "secret")
@@ -116,6 +125,8 @@ class Serving(SparseRecord):
     def kind(self) -> ServiceKind:
         if self.mount is None:
             return ServiceKind.ISCSI
+        if self.store is not None:
+            return ServiceKind.STORE
         return ServiceKind.MOUNT if self.share is None else ServiceKind.SHARE
 
     @property

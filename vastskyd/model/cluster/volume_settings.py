@@ -7,6 +7,7 @@ import msgspec
 from vastskyd.model.cluster.pools import SnapshotSchedule
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import SparseRecord
 
@@ -18,6 +19,7 @@ class VolumeSettings(SparseRecord):
     standby: tuple[NodeId, ...] = ()
     serving: Serving | None = None
     schedule: SnapshotSchedule | None = None
+    store: StoreSettings | None = None
 
 
 _NONE: Final = VolumeSettings()
@@ -31,6 +33,7 @@ def settings_of(volume: Volume) -> VolumeSettings:
         standby=volume.standby,
         serving=volume.serving,
         schedule=schedule and msgspec.structs.replace(schedule, failure=""),
+        store=volume.store,
     )
 
 

@@ -37,6 +37,8 @@ ADDED_JOB_KINDS: Final = {
     JobKind.MAINTAIN: (1, JobKind.RETIRE),
     JobKind.MANAGE: (1, JobKind.RETIRE),
     JobKind.SHARE: (2, JobKind.CREATE),
+    JobKind.STORE: (2, JobKind.CREATE),
+    JobKind.DRAIN: (2, JobKind.RETIRE),
     JobKind.TARGET: (2, JobKind.CREATE),
     JobKind.BACKUP: (2, JobKind.CREATE),
     JobKind.RESTORE: (2, JobKind.CREATE),

@@ -9,11 +9,12 @@ from vastskyd.model.api.methods import ADMIN_METHODS, ADMIN_REQUESTS, Methods
 from vastskyd.model.api.requests import Done, UserRequest
 from vastskyd.model.api.statistics import VolumeStatistics
 from vastskyd.model.cluster.backups import Work
+from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.protocol.host_inventory import HostInventory
-from vastskyd.model.record import PointInTime, Record
+from vastskyd.model.record import Duration, PointInTime, Record
 from vastskyd.model.state.backup_state import RunStatus
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.model.state.reported_state import NodeReportedState
@@ -81,6 +82,31 @@ class ReadBackups(Record):
     ended if the request must be repeated."""
 
     work: Work
+
+
+class ReadGateway(Record):
+    """Manager to the head of an object store's volume. Answer: GatewayCounters."""
+
+    volume: VolumeId
+
+
+class GatewayCounters(Record):
+    """A gateway's report, and the head's monotonic clock when it was read."""
+
+    clock_s: Duration
+    report: GatewayReport
+
+
+class FindVersions(Record):
+    """Manager to the head of an object store's volume. Answer: FoundVersions."""
+
+    volume: VolumeId
+    bucket: str
+    key: str
+
+
+class FoundVersions(Record):
+    versions: tuple[LocatedVersion, ...]
 
 
 class StartMember(Record):
@@ -188,6 +214,8 @@ _NODE_METHODS: Methods = {
     "describe_disk": (DescribeDisk, DiskDescribed),
     "read_statistics": (ReadStatistics, VolumeStatistics),
     "read_backups": (ReadBackups, RunStatus),
+    "read_gateway": (ReadGateway, GatewayCounters),
+    "find_versions": (FindVersions, FoundVersions),
     "tell_trust": (TellTrust, Trusting),
     "start_member": (StartMember, Done),
 }

@@ -10,6 +10,7 @@ from typing import ClassVar
 import msgspec
 
 from vastskyd.model.cluster.identity import ManagerHost
+from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.cluster.pools import Pool, PoolStep
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
@@ -324,7 +325,7 @@ class PoolSpec(SparseRecord):
 class VolumeSpec(SparseRecord):
     """The desired state of a volume on the head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"serving": 1, "pool": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"serving": 1, "pool": 1, "objects": 2}
 
     id: VolumeId
     name: str
@@ -340,6 +341,7 @@ class VolumeSpec(SparseRecord):
     """If false, assemble its segments but create no device for the volume."""
     serving: Serving | None = None
     pool: PoolSpec | None = None
+    objects: ObjectService | None = None
 
     def layout_of(self, segment: SegmentSpec) -> Layout:
         return segment.layout or self.layout

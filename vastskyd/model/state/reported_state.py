@@ -228,6 +228,9 @@ class ServiceReport(SparseRecord):
     """The floating address is withdrawn, because writes wait for a quorum."""
     clients: int = 0
     problem: str = ""
+    drained: bool = False
+    """As in GatewayReport, whose counters are not reported because they change all the time."""
+    drain_problem: str = ""
 
 
 class VolumeStatus(SparseRecord):
@@ -260,7 +263,7 @@ class HeadReportedState(SparseRecord):
 
     volumes: tuple[VolumeStatus, ...] = ()
     missing_packages: tuple[tuple[str, str], ...] = ()
-    """Each of "nfs" and "smb" whose server is not installed, with the name of its package."""
+    """Each server that is not installed, with the name of its package (ports/volume_target.py)."""
     allowed_units: tuple[str, ...] = ()
     """The setting `serve.units`."""
     networks: tuple[str, ...] = ()

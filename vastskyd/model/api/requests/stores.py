@@ -1,0 +1,163 @@
+"""Defines the requests about object stores."""
+
+from vastskyd.model.api.requests.base import ChangeRequest, Paged, UserRequest
+from vastskyd.model.cluster.stores import WEIGHT_DEFAULT
+from vastskyd.model.ids import NodeId
+from vastskyd.model.record import PointInTime
+
+
+class ListStores(Paged):
+    """Lists object stores by name."""
+
+    store: str = ""
+    """Select the store with this name or id."""
+
+
+class NewSet(ChangeRequest, kw_only=True):
+    """Base of the requests that create a set."""
+
+    size_bytes: int
+    """The size of the set's volume: at least 256 MiB, rounded up to a whole MiB."""
+    head: str = ""
+    """The node that serves it. API: Empty for the suitable head with the fewest volumes."""
+    standby: tuple[NodeId, ...] | None = None
+    """Heads to fail over to, in order of preference. API: Omit it for up to two suitable heads. An
+    empty list disables failover."""
+    copies: int = 2
+    """The number of copies (replicas) of the set's volume."""
+    thin: bool = False
+    """Use thin provisioning for the set's volume."""
+
+
+class CreateStore(NewSet):
+    """Creates an object store with its index and its first set. The job ends when S3 answers."""
+
+    name: str
+    """The store's name. Its volumes are named NAME-index and NAME-set-ID."""
+    address: str
+    """The floating IP address of the S3 endpoint, with its prefix length, such as `192.0.2.20/24`.
+    The store's heads need an interface in that network."""
+    index_url: str = ""
+    """The postgresql:// URL of an empty database to use as the index, instead of a volume."""
+    index_size_bytes: int = 0
+    """The size of the index volume. API: 0 for a fiftieth of the set, from 512 MiB to 64 GiB."""
+    locations: int = 1
+    """The number of racks that receive each file. One set is created for each, on the head and on
+    standby heads in other racks."""
+    dns_names: tuple[str, ...] = ()
+    """A DNS name of the floating address, for the TLS certificate."""
+
+    def __repr__(self) -> str:
+        return f"CreateStore(name={self.name!r})"
+
+
+class StoreRequest(ChangeRequest):
+    """Base of the requests that change a store."""
+
+    store: str
+    """The store's name or id."""
+
+
+class SetStore(StoreRequest):
+    """Changes an object store. Omitted settings stay unchanged."""
+
+    address: str = ""
+    """A new floating IP address with its prefix length."""
+    dns_names: tuple[str, ...] | None = None
+    """Replace the DNS names in the TLS certificate."""
+    locations: int | None = None
+    """The number of racks that receive each new file."""
+    index_url: str = ""
+    """A new URL of the same external index, such as with another password."""
+
+    def __repr__(self) -> str:
+        return f"SetStore(store={self.store!r})"
+
+
+class DeleteStore(StoreRequest):
+    """Deletes an object store with all its objects and volumes. An external index is kept."""
+
+
+class AddStoreKey(StoreRequest):
+    """Adds an S3 access key. The job ends when all running gateways accept it."""
+
+    name: str
+    """The key's name, such as that of its user."""
+    key_id: str
+    """The access key id: 1 to 128 letters, digits, dots, underscores and hyphens."""
+    secret: str
+    """The secret access key: 16 to 128 printable ASCII characters. No request returns it."""
+    read_only: bool = False
+    """Allow only reading."""
+    buckets: tuple[str, ...] = ()
+    """Limit the key to this bucket. API: Empty for all buckets."""
+
+    def __repr__(self) -> str:
+        return f"AddStoreKey(store={self.store!r}, name={self.name!r})"
+
+
+class RemoveStoreKey(StoreRequest):
+    """Removes an S3 access key. The job ends when all running gateways refuse it."""
+
+    name: str
+    """The key's name or id."""
+
+
+class AddStoreSet(NewSet):
+    """Adds a set to an object store. Existing files are not moved."""
+
+    store: str
+    """The store's name or id."""
+    weight: int = WEIGHT_DEFAULT
+    """The set's share of new files, from 0 to 1000000."""
+
+
+class SetStoreWeight(StoreRequest):
+    """Changes the weight of a set. This also stops its removal."""
+
+    set_id: int
+    """The set's id."""
+    weight: int
+    """The set's share of new files, from 0 to 1000000; 0 accepts none."""
+
+
+class RemoveStoreSet(StoreRequest):
+    """Moves the files of a set to the other sets, and then deletes its volume."""
+
+    set_id: int
+    """The set's id."""
+    force: bool = False
+    """Delete a set that cannot be drained. Objects that have no copy in another set are lost."""
+
+
+class SetStoreSpread(StoreRequest):
+    """Turns the SpreadOSD API of an object store on or off. It has no authentication."""
+
+    bucket: str = ""
+    """The bucket to serve. API: Empty turns the API off."""
+    networks: tuple[str, ...] = ()
+    """A network whose clients have access."""
+    read_only: bool = False
+    """Refuse changes."""
+    at_time_s: PointInTime = 0.0
+    """Serve the versions of this time, read-only. API: 0 for the latest."""
+    at_name: str = ""
+    """Serve the versions with this name, read-only."""
+
+
+class LocateObject(UserRequest):
+    """Lists the versions of an object, and where their data is stored."""
+
+    store: str
+    """The store's name or id."""
+    bucket: str
+    """The object's bucket."""
+    key: str
+    """The object's key."""
+
+
+class ShowStoreStatistics(UserRequest):
+    """Reads the counters of an object store from its gateways."""
+
+    store: str
+    """The store's name or id."""

@@ -1,0 +1,112 @@
+"""Defines object stores: volumes for an index and for sets, whose heads run the gateways.
+
+Each volume's `Serving.store` names its store. The record of the index volume also holds the store's
+settings, so that its disks keep them. With an external index, that volume is only a small anchor
+for the settings and the floating address.
+"""
+
+from typing import Final
+
+from vastskyd.model.cluster.object_services import Spread
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.record import PointInTime, SparseRecord
+
+INDEX: Final = 0
+"""The part number of the index volume. A set's part number is its id."""
+SET_ID_MAX: Final = 65535
+WEIGHT_DEFAULT: Final = 10
+WEIGHT_MAX: Final = 1_000_000
+
+# The ports at the floating address.
+S3_PORT: Final = 9000
+SPREAD_RPC_PORT: Final = 18800
+SPREAD_HTTP_PORT: Final = 18080
+
+
+class StorePart(SparseRecord):
+    """The role of a volume in an object store. Its ports are those of its current head's addresses,
+    and no other part in the cluster has them."""
+
+    store: VolumeId
+    """The store's id, which is that of its index volume."""
+    number: int
+    """`INDEX`, or the set's id."""
+    port: int
+    """PostgreSQL's port, or the port at which other gateways reach the set."""
+    database: bool = False
+    """Whether the head runs PostgreSQL on the volume."""
+
+    @property
+    def s3_port(self) -> int:
+        return self.port + 1
+
+    @property
+    def spread_rpc_port(self) -> int:
+        return self.port + 2
+
+    @property
+    def spread_http_port(self) -> int:
+        return self.port + 3
+
+
+class StoreSet(SparseRecord):
+    """A set of a store."""
+
+    id: int
+    volume: VolumeId
+    weight: int = WEIGHT_DEFAULT
+    draining: bool = False
+
+
+class StoreKey(SparseRecord):
+    """An S3 access key."""
+
+    name: str
+    id: str
+    secret: str
+    read_only: bool = False
+    buckets: tuple[str, ...] = ()
+    """Empty for all buckets."""
+    created_s: PointInTime = 0.0
+
+    def __repr__(self) -> str:
+        return f"StoreKey(name={self.name!r}, id={self.id!r})"
+
+
+class KeyPair(SparseRecord):
+    """A certificate and its private key, in PEM format."""
+
+    certificate: str
+    key: str
+    begins_s: PointInTime
+    ends_s: PointInTime
+    names: tuple[str, ...] = ()
+    """The IP addresses and DNS names for which it is valid."""
+
+    def __repr__(self) -> str:
+        return f"KeyPair(ends_s={self.ends_s!r}, names={self.names!r})"
+
+
+class StoreSettings(SparseRecord):
+    """The settings of a store."""
+
+    name: str
+    ca: KeyPair
+    internal: KeyPair
+    """What the gateways and PostgreSQL present to each other. It expires with the CA."""
+    tls: KeyPair
+    """What S3 clients see."""
+    new: bool = False
+    """Whether the index has never answered. Only then may it be created."""
+    sets: tuple[StoreSet, ...] = ()
+    last_set: int = 0
+    """The highest id that a set has had. Ids are never reused."""
+    keys: tuple[StoreKey, ...] = ()
+    index_url: str = ""
+    """The URL of an external index, which may contain a password."""
+    locations: int = 1
+    dns_names: tuple[str, ...] = ()
+    spread: Spread | None = None
+
+    def __repr__(self) -> str:
+        return f"StoreSettings(name={self.name!r}, sets={self.sets!r})"
