@@ -119,7 +119,7 @@ def test_ctrl_c_in_the_shell_keeps_the_cluster() -> None:
 
 
 def test_daemon_does_not_import_the_simulator() -> None:
-    code = "import sys, vastskyd.__main__, vastskyd.program; print(*sys.modules)"
+    code = "import sys, vastskyd.command_line, vastskyd.program; print(*sys.modules)"
     modules = run(sys.executable, "-c", code).stdout.split()
     assert "vastskyd.node.daemon" in modules
     assert "vastskyd.simulator" not in modules

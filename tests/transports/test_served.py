@@ -342,7 +342,7 @@ def test_unit_states(shown, expected):
     assert unit_state(f"LoadState=loaded {shown}".replace(" ", "\n")) == expected
 
 
-def test_clients_are_the_peers_of_listening_ports():
+def test_clients_are_the_peers_of_listening_ports(tmp_path):
     mapped = "0000000000000000FFFF0000"
     table = [
         "0: 00000000:0801 00000000:0000 0A",
@@ -352,4 +352,7 @@ def test_clients_are_the_peers_of_listening_ports():
         "4: 0100007F:0801 0100007F:9C41 01",  # within the namespace
         f"5: {mapped}0A0200C0:0801 {mapped}050200C0:03FF 01",
     ]
-    assert clients.clients(table) == ("192.0.2.5", "192.0.2.7")
+    (tmp_path / "7/net").mkdir(parents=True)
+    (tmp_path / "7/net/tcp").write_text("\n".join(["sl local_address rem_address st", *table]))
+    assert clients.of_process(7, tmp_path) == ("192.0.2.5", "192.0.2.7")
+    assert clients.of_process(8, tmp_path) == ()

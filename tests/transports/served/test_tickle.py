@@ -13,7 +13,8 @@ import pytest
 from tests.transports.served.namespace import Namespace, namespace
 from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.transports.served import tickle
-from vastskyd.transports.served.tickle import Connection, Tickler
+from vastskyd.transports.served.tcp_table import Connection
+from vastskyd.transports.served.tickle import Tickler
 
 ADDRESS = ip_address("192.0.2.10").packed
 
@@ -124,7 +125,7 @@ def test_a_failed_write_is_retried_and_logged_once(
 def test_the_program_imports_little() -> None:
     code = "import sys, vastskyd.__main__, vastskyd.transports.served.tickle; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
-    assert not {"asyncio", "msgspec", "vastskyd.model"} & set(modules)
+    assert not {"asyncio", "msgspec", "vastskyd.model", "argparse"} & set(modules)
 
 
 SERVER = """

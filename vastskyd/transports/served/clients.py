@@ -1,37 +1,19 @@
-"""Lists the TCP clients of a network namespace, from /proc/PID/net/tcp (proc_net_tcp.rst)."""
+"""Lists the TCP clients of a network namespace."""
 
-import ipaddress
-import sys
-from collections.abc import Iterable
-from contextlib import suppress
 from pathlib import Path
 
-_ESTABLISHED, _LISTEN = "01", "0A"
+from vastskyd.transports.served.tcp_table import ESTABLISHED, LISTEN, address_text, sockets
+
 _TABLE_MAX_BYTES = 1024 * 1024
 
 
-def of_process(pid: int) -> tuple[str, ...]:
-    """Returns the clients in the process's namespace; none if it has ended."""
-    lines: list[str] = []
-    for table in ("tcp", "tcp6"):
-        with suppress(OSError), Path(f"/proc/{pid}/net/{table}").open(encoding="ascii") as file:
-            lines += file.readlines(_TABLE_MAX_BYTES)[1:]
-    return clients(lines)
-
-
-def clients(lines: Iterable[str]) -> tuple[str, ...]:
-    """Returns the remote addresses of the connections to listening ports."""
-    sockets = [(*row[1].split(":"), row[2].split(":")[0], row[3]) for row in map(str.split, lines)]
-    listening = {port for _, port, _, state in sockets if state == _LISTEN}
+def of_process(pid: int, proc: Path = Path("/proc")) -> tuple[str, ...]:
+    """Returns the peers of the listening ports in the process's namespace; none if it has ended."""
+    found = list(sockets(f"{proc}/{pid}", (ESTABLISHED, LISTEN), _TABLE_MAX_BYTES))
+    listening = {each.local_port for state, each in found if state == LISTEN}
     remote = {
-        _address(peer)
-        for own, port, peer, state in sockets
-        if state == _ESTABLISHED and port in listening and peer != own
+        address_text(each.remote)
+        for state, each in found
+        if state == ESTABLISHED and each.local_port in listening and each.remote != each.local
     }
     return tuple(sorted(remote))
-
-
-def _address(digits: str) -> str:
-    words = (int(digits[at : at + 8], 16) for at in range(0, len(digits), 8))
-    address = ipaddress.ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words))
-    return str(getattr(address, "ipv4_mapped", None) or address)

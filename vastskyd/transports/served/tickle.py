@@ -18,7 +18,15 @@ import sys
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final, NamedTuple, NoReturn
+from typing import Final, NoReturn
+
+from vastskyd.transports.served.tcp_table import (
+    ESTABLISHED,
+    Connection,
+    address_text,
+    family,
+    sockets,
+)
 
 LINK: Final = "service"
 FILE_NAME: Final = "connections"
@@ -39,26 +47,7 @@ _RTM_NEWLINK: Final = 16
 _RTMGRP_LINK_AND_ADDRESSES: Final = 0x111
 _ETH_P_IP: Final = 0x0800
 _ETH_P_ARP: Final = 0x0806
-_TCP_ESTABLISHED: Final = "01"
 _TCP_ACK: Final = 0x10
-_IPV4_MAPPED: Final = bytes(10) + b"\xff\xff"
-
-
-class Connection(NamedTuple):
-    """A TCP connection. The addresses are in network byte order."""
-
-    local: bytes
-    local_port: int
-    remote: bytes
-    remote_port: int
-
-
-def _family(address: bytes) -> socket.AddressFamily:
-    return socket.AF_INET if len(address) == 4 else socket.AF_INET6
-
-
-def _text(address: bytes) -> str:
-    return socket.inet_ntop(_family(address), address)
 
 
 def _log(message: str) -> None:
@@ -67,23 +56,7 @@ def _log(message: str) -> None:
 
 def established() -> set[Connection]:
     """Returns the TCP connections of this network namespace."""
-    found = set()
-    for table in ("tcp", "tcp6"):
-        with suppress(FileNotFoundError), open(f"/proc/net/{table}", encoding="ascii") as lines:
-            for line in lines:
-                _, local, remote, state, _ = line.split(maxsplit=4)
-                if state == _TCP_ESTABLISHED:
-                    found.add(Connection(*_endpoint(local), *_endpoint(remote)))
-    return found
-
-
-def _endpoint(field: str) -> tuple[bytes, int]:
-    """The kernel prints an address as 32-bit words in the host's byte order."""
-    words, _, port = field.partition(":")
-    address = b"".join(
-        int(words[at : at + 8], 16).to_bytes(4, sys.byteorder) for at in range(0, len(words), 8)
-    )
-    return address.removeprefix(_IPV4_MAPPED), int(port, 16)
+    return {each for _, each in sockets("/proc/self", (ESTABLISHED,))}
 
 
 @contextmanager
@@ -117,11 +90,11 @@ def _parse(line: str) -> Connection:
     local, local_port, remote, remote_port = line.split()
     if not all(0 < int(port) < 1 << 16 for port in (local_port, remote_port)):
         raise ValueError(line)
-    family = socket.AF_INET6 if ":" in local else socket.AF_INET
+    kind = socket.AF_INET6 if ":" in local else socket.AF_INET
     return Connection(
-        socket.inet_pton(family, local),
+        socket.inet_pton(kind, local),
         int(local_port),
-        socket.inet_pton(family, remote),
+        socket.inet_pton(kind, remote),
         int(remote_port),
     )
 
@@ -129,8 +102,8 @@ def _parse(line: str) -> Connection:
 def store(directory: str, connections: Iterable[Connection]) -> None:
     """Replaces the record atomically and durably."""
     content = "".join(
-        f"{_text(each.local)} {each.local_port} {_text(each.remote)} {each.remote_port}\n"
-        for each in sorted(connections)
+        f"{address_text(local)} {local_port} {address_text(remote)} {remote_port}\n"
+        for local, local_port, remote, remote_port in sorted(connections)
     )
     temporary = f"{FILE_NAME}.new"
     with _opened(directory, os.O_DIRECTORY) as parent:
@@ -171,7 +144,7 @@ def usable_addresses() -> frozenset[bytes]:
 def announce(address: bytes) -> None:
     """Sends an ARP announcement (RFC 5227) or an unsolicited neighbour advertisement (RFC 4861)."""
     hardware = _query_link(_SIOCGIFHWADDR)[2:8]
-    if _family(address) == socket.AF_INET:
+    if family(address) == socket.AF_INET:
         request = struct.pack("!HHBBH", 1, _ETH_P_IP, 6, 4, 1) + hardware + address
         broadcast = (LINK, _ETH_P_ARP, 0, 0, b"\xff" * 6)
         with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as sender:
@@ -182,7 +155,7 @@ def announce(address: bytes) -> None:
     all_nodes = ("ff02::1", 0, 0, socket.if_nametoindex(LINK))
     with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as sender:
         sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
-        sender.bind((_text(address), 0))
+        sender.bind((address_text(address), 0))
         sender.sendto(advertisement, socket.MSG_DONTWAIT, all_nodes)
 
 
@@ -195,10 +168,10 @@ def tickle(connection: Connection) -> None:
     summed = local + remote + struct.pack("!HH", socket.IPPROTO_TCP, len(header) + 4) + header
     checksum = -int.from_bytes(summed) % 0xFFFF
     # One socket for each packet: packets for dead clients would fill a shared send buffer.
-    with socket.socket(_family(local), socket.SOCK_RAW, socket.IPPROTO_TCP) as sender:
-        sender.bind((_text(local), 0))
+    with socket.socket(family(local), socket.SOCK_RAW, socket.IPPROTO_TCP) as sender:
+        sender.bind((address_text(local), 0))
         segment = header + struct.pack("!HH", checksum, 0)
-        sender.sendto(segment, socket.MSG_DONTWAIT, (_text(remote), 0))
+        sender.sendto(segment, socket.MSG_DONTWAIT, (address_text(remote), 0))
 
 
 class Tickler:
@@ -238,7 +211,7 @@ class Tickler:
             try:
                 announce(address)
             except OSError as error:
-                _log(f"cannot announce {_text(address)}: {error}")
+                _log(f"cannot announce {address_text(address)}: {error}")
         # A clone has the record of its source, whose clients use another address.
         own = {each for each in self._former if each.local in self._addresses}
         unsent = set()

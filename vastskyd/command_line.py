@@ -1,0 +1,121 @@
+"""Reads the options and the configuration of vastskyd, and starts the daemon."""
+
+import argparse
+import os
+import sys
+from functools import partial
+from pathlib import Path
+
+from vastskyd import __version__
+from vastskyd.config.system_paths import start_hint
+
+
+def main() -> None:
+    """Runs the program. Exits with status 1 on failure, and 2 if the configuration is invalid.
+
+    Modules are imported only when needed: `systemctl reload` waits for `--check-config`.
+    """
+    parser = _parser()
+    arguments = parser.parse_args()
+    if arguments.simulate:
+        if {name for name, value in vars(arguments).items() if value} - {"simulate", "command"}:
+            parser.error("--simulate cannot be combined with other options")
+        from vastskyd.simulator.live.main import simulate  # noqa: PLC0415 — see above
+
+        sys.exit(simulate(arguments.command))
+    if arguments.command:
+        parser.error(f"unrecognized arguments: {' '.join(arguments.command)}")
+    if arguments.install_system_files or arguments.remove_system_files:
+        from vastskyd.install import command  # noqa: PLC0415 — see above
+
+        sys.exit(command.main(remove=arguments.remove_system_files, dry_run=arguments.dry_run))
+    if arguments.dry_run:
+        parser.error("--dry-run needs --install-system-files or --remove-system-files")
+    if arguments.let_go:
+        from vastskyd import program  # noqa: PLC0415 — see above
+
+        program.let_volumes_go()
+        return
+    if arguments.tickle is not None:
+        from vastskyd.transports.served import tickle  # noqa: PLC0415 — see above
+
+        tickle.run(arguments.tickle)
+    if arguments.backup_job is not None:
+        from vastskyd.backups import job  # noqa: PLC0415 — see above
+
+        sys.exit(job.main(arguments.backup_job))
+    _run_daemon(arguments.config, check_only=arguments.check_config)
+
+
+def _run_daemon(config: Path | None, *, check_only: bool) -> None:
+    from vastskyd.config.files import load  # noqa: PLC0415 — see main
+    from vastskyd.config.settings import DEFAULT_PATH  # noqa: PLC0415
+    from vastskyd.model.errors import InvalidError  # noqa: PLC0415
+
+    read = partial(load, config or DEFAULT_PATH, needed=config is not None)
+    try:
+        loaded = read()
+    except InvalidError as error:
+        sys.stderr.write(f"{error.message}\n")
+        sys.exit(2)
+    if check_only:
+        return
+    if os.geteuid() != 0:
+        hint = start_hint("use `systemctl start vastskyd`")
+        sys.stderr.write(f"vastskyd must run as root; {hint}\n")
+        sys.exit(1)
+    from vastskyd import program  # noqa: PLC0415 — see main
+
+    program.run(loaded, read)
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="vastskyd", description="The Vastsky storage daemon.")
+    parser.add_argument(
+        "--config",
+        type=Path,
+        metavar="FILE",
+        help="read FILE instead of /etc/vastsky/vastskyd.toml",
+    )
+    parser.add_argument(
+        "--check-config", action="store_true", help="check the configuration and exit"
+    )
+    parser.add_argument(
+        "--let-go",
+        action="store_true",
+        help="deactivate this host's volumes (run by vastsky-let-go.service at shutdown)",
+    )
+    parser.add_argument(
+        "--tickle",
+        metavar="DIRECTORY",
+        help="make a served volume's clients reconnect (run by vastsky-tickle@.service)",
+    )
+    parser.add_argument(
+        "--backup-job",
+        type=Path,
+        metavar="DIRECTORY",
+        help="work on a backup target (run by vastsky-backup-job@.service)",
+    )
+    _add_install_options(parser)
+    parser.add_argument(
+        "--simulate",
+        action="store_true",
+        help="try Vastsky on a simulated cluster, without root: start a shell, or run -- COMMAND",
+    )
+    parser.add_argument("command", nargs="*", metavar="COMMAND", help="only with --simulate")
+    parser.add_argument("--version", action="version", version=f"vastskyd {__version__}")
+    return parser
+
+
+def _add_install_options(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("after an installation with pip")
+    action = group.add_mutually_exclusive_group()
+    action.add_argument(
+        "--install-system-files",
+        action="store_true",
+        help="install the systemd units, udev rules, and D-Bus and polkit files",
+    )
+    action.add_argument(
+        "--remove-system-files", action="store_true", help="stop vastskyd and remove these files"
+    )
+    group.add_argument("--dry-run", action="store_true", help="only show what would be changed")
