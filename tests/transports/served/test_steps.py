@@ -1,6 +1,7 @@
 """Runs steps.bash in private namespaces, with loop devices and virtual links."""
 
 import sys
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -12,7 +13,7 @@ from tests.transports.test_served import ID, ISCSI, SERVICE, SHARE
 from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Mount
 from vastskyd.model.units import MIB
-from vastskyd.transports.served import plan
+from vastskyd.transports.served import file_system, plan
 from vastskyd.transports.served.directory import Applied, SettingsDirectory
 
 MOUNT = "/srv/vastsky/docs"
@@ -27,7 +28,7 @@ VETH = """ip() {
 
 class Head:
     def __init__(self, space, path):
-        self.sh, self._space = space.sh, space
+        self.sh, self.path, self._space = space.sh, space.path, space
         self.directory = SettingsDirectory(path / ID)
         self._stubs = path / "stubs"
         self.sh("mount -t tmpfs none /run; mount -t tmpfs none /srv")
@@ -152,6 +153,50 @@ def test_the_file_system_is_grown_only_after_the_services_have_started(head, dev
     assert head.step("mount_reload", failing) == ""
     (head.directory.path / "started").touch()
     assert "cannot grow" in head.step("mount_reload", failing)
+
+
+@pytest.fixture
+def mounted(head, tmp_path, request):
+    """A mounted file system of the given type, which fills only part of its device."""
+    kind, package, size = request.param
+    require_program(f"mkfs.{kind}", package)
+    with loop_device(tmp_path, 1024 * MIB) as path:
+        head.sh(f"mkfs.{kind} -q {size.format(path)}")
+        head.configure(NEW, path)
+        assert head.step("mount_start") == ""
+        yield
+        assert head.step("mount_stop") == ""
+
+
+XFS = ("xfs", "xfsprogs", "-d size=400m {}")
+BTRFS = ("btrfs", "btrfs-progs", "--byte-count 400m {}")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mounted", [XFS, BTRFS], ids=["xfs", "btrfs"], indirect=True)
+def test_other_file_systems_grow_while_they_are_mounted(head, mounted):
+    def size_bytes():
+        return int(head.sh(f"df -B1 --output=size {MOUNT}").split()[1])
+
+    assert size_bytes() <= 400 * MIB
+    head.directory.mark_started(started=True)
+    assert head.step("mount_reload") == head.step("mount_reload") == ""
+    assert size_bytes() > 900 * MIB
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mounted", [XFS], ids=["xfs"], indirect=True)
+def test_a_shutdown_of_xfs_is_a_problem(head, mounted):
+    def problem():
+        return file_system.problem(NEW, head.path("/proc"), Path("/sys"))
+
+    head.sh(f"fsfreeze --freeze {MOUNT}")
+    try:
+        assert problem() == ""
+    finally:
+        head.sh(f"fsfreeze --unfreeze {MOUNT}")
+    head.sh(f"xfs_io -x -c shutdown {MOUNT}")
+    assert "was shut down" in problem()
 
 
 def test_a_failed_daemon_reload_is_repeated(head):

@@ -1,5 +1,6 @@
 """Detects that a served file system has failed, without accessing its volume."""
 
+import errno
 from contextlib import suppress
 from pathlib import Path
 
@@ -38,6 +39,16 @@ def _mount_state(volume: ServedVolume, proc: Path) -> str:
     if row is None:
         return "was unmounted by another program"
     options = {*row[5].split(","), *row[-1].split(",")}
-    if "shutdown" in options:
+    if "shutdown" in options or (row[-3] == "xfs" and _is_shut_down(proc / f"1/root{row[4]}")):
         return "was shut down"
     return "is read-only" if options & {"ro", "emergency_ro"} else ""
+
+
+def _is_shut_down(xfs_root: Path) -> bool:
+    """XFS shows a shutdown only by failing system calls. stat(2) of its root directory needs no I/O
+    and no lock (xfs_vn_getattr in fs/xfs/xfs_iops.c), so it also returns while I/O is held."""
+    try:
+        xfs_root.stat()
+    except OSError as error:
+        return error.errno == errno.EIO
+    return False
