@@ -160,6 +160,9 @@ def test_shares_survive_killed_processes_and_move_independently(cluster: Cluster
     def invocation(of: LabShare, step: str) -> str:
         return output(head, f"systemctl show -P InvocationID vastsky-{step}@{of.id}")
 
+    sandbox = f"/proc/$(systemctl show -P MainPID vastsky-smb@{other.id})/root"
+    seen = output(head, f"cd {sandbox}/srv && echo share/* $(find vastsky -mindepth 2)")
+    assert seen == f"share/files vastsky/.versions/{other.id}"
     others_server = invocation(other, "smb")
     for step, pid in (
         ("smb", f"systemctl show -P MainPID vastsky-smb@{share.id}"),

@@ -110,7 +110,7 @@ def host(tmp_path):
 
 def test_the_address_is_added_last_and_removed_first(host):
     host.do("serve", SHARE)
-    assert host.log == ["start mount net", "start nfs smb tickle", "start address", "reload mount"]
+    assert host.log == ["start mount net nfs smb tickle", "start address", "reload mount"]
     assert host.do("served") == (SHARE,)
     assert host.do("status", ID).ready
     host.do("stop", SHARE)
@@ -156,6 +156,11 @@ def test_one_failed_server_does_not_keep_the_other_from_its_clients(host):
     assert {"nfs", "address"} <= host.running
     assert not host.do("status", ID).ready
     assert host.do("served") != (SHARE,)
+
+
+def test_a_users_unit_starts_only_after_the_mount_has_written_its_drop_in(host):
+    host.do("serve", SERVICE)
+    assert host.log[:3] == ["start mount net", "start db tickle", "start address"]
 
 
 def test_no_address_is_added_without_a_server(host):

@@ -31,6 +31,14 @@ def test_nothing_delays_the_stop_of_a_floating_address() -> None:
     assert not [path for path in UNITS.iterdir() if address in listed(path.name, "After")]
 
 
+@pytest.mark.parametrize("step", ["nfs", "smb", "tickle"])
+def test_a_server_waits_for_its_mount_and_namespace(step: str) -> None:
+    """vastskyd starts them all in one transaction."""
+    for key in ("After", "BindsTo"):
+        needed = listed(f"vastsky-{step}@.service", key)
+        assert {"vastsky-mount@%i.service", "vastsky-net@%i.service"} <= needed
+
+
 @pytest.mark.parametrize("step", ["mount", "net", "address"])
 def test_a_served_volume_stops_before_vastskyd_but_never_delays_its_start(step: str) -> None:
     """A start job waits for the stop jobs of the units that are ordered directly after it

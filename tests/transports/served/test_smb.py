@@ -22,10 +22,12 @@ from vastskyd.model.ids import VolumeId
 from vastskyd.model.nt_hash import nt_hash
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import smb
+from vastskyd.transports.served.directory import Applied, SettingsDirectory
 
 ID = VolumeId("ffffffff0000000189abcdef")
 DIRECTORY = f"/run/vastsky/served/{ID}"
 FILES = "/srv/vastsky/docs/files"
+VERSIONS = f"/srv/vastsky/.versions/{ID}"
 ADDRESS = "192.0.2.10"
 ALICE = ShareUser("alice", 200_001, nt_hash("first"))
 BOB = ShareUser("bob", 2_000_000_000, nt_hash("second"))
@@ -53,8 +55,8 @@ def test_special_characters_are_refused(text: str) -> None:
 
 def test_clients_cache_only_without_nfs() -> None:
     both = shared(nfs=(NfsNetwork("192.0.2.0/24"),))
-    assert "\noplocks = yes\n" in smb.settings(shared(), DIRECTORY)["smb.conf"]
-    assert "\noplocks = no\n" in smb.settings(both, DIRECTORY)["smb.conf"]
+    assert "\noplocks = yes\n" in smb.settings(shared(), DIRECTORY)["etc/smb.conf"]
+    assert "\noplocks = no\n" in smb.settings(both, DIRECTORY)["etc/smb.conf"]
 
 
 def names(plain: str) -> st.SearchStrategy[str]:
@@ -78,12 +80,12 @@ def test_samba_parses_accepted_names_as_names(
         files = smb.settings(
             shared(ShareUser(user, 1000, ALICE.nt_hash), name=name), str(directory)
         )
-        (directory / "smb.conf").write_text(files["smb.conf"])
+        (directory / "smb.conf").write_text(files["etc/smb.conf"])
         done = subprocess.run(
             [testparm, "-s", directory / "smb.conf"], capture_output=True, text=True, check=True
         )
         assert "nknown parameter" not in done.stderr
-        return done.stdout, [line.split(":")[0] for line in files["passwd"].splitlines()]
+        return done.stdout, [line.split(":")[0] for line in files["etc/passwd"].splitlines()]
 
     try:
         found, accounts = parsed(name, user)
@@ -95,7 +97,7 @@ def test_samba_parses_accepted_names_as_names(
 
 
 class Server:
-    """Does what systemd does for the unit, except for most of the sandbox."""
+    """Does what systemd does for the unit, but of the sandbox only the mounts."""
 
     def __init__(self, host: Namespace) -> None:
         self.host = host
@@ -112,20 +114,31 @@ class Server:
         for line in self._values(key):
             templates = map(string.Template, shlex.split(line))
             words = (each.substitute(self._environment) for each in templates)
-            yield ["env", *assignments, *words]
+            unshare = ("unshare", "--mount", "--propagation=slave")
+            yield [*unshare, "sh", "-ec", self._sandbox(), "-", "env", *assignments, *words]
 
     def _write(self, volume: ServedVolume) -> None:
-        for name, content in smb.settings(volume, DIRECTORY).items():
-            path = self.host.path(f"{DIRECTORY}/{name}")
-            path.touch(0o600)
-            path.write_text(content)
+        directory = SettingsDirectory(self.host.path(DIRECTORY))
+        directory.save(Applied(volume, complete=False), smb.settings(volume, DIRECTORY))
+
+    def _sandbox(self) -> str:
+        """Returns a script that runs its arguments with the unit's view of /etc, /run and /srv."""
+        lines = ["mount --rbind / /mnt"]
+        for each in " ".join(self._values("TemporaryFileSystem")).split():
+            lines.append(f"mount -t tmpfs -o mode=755 none /mnt{each.partition(':')[0]}")
+        for key, access in (("BindPaths", "rw"), ("BindReadOnlyPaths", "ro")):
+            for each in " ".join(self._values(key)).split():
+                source, _, target = each.partition(":")
+                lines.append(f"mkdir -p /mnt{target or source}")
+                lines.append(f"mount --rbind -o {access} {source} /mnt{target or source}")
+        return "\n".join([*lines, 'exec chroot /mnt "$@"'])
 
     def start(self, volume: ServedVolume, notifications: Path) -> None:
+        runtime = " ".join(f"/run/{each}" for each in self._values("RuntimeDirectory")[0].split())
         self.host.sh(f"""
             for each in /run /srv /var; do mount -t tmpfs -o mode=755 none $each; done
-            mkdir -p {DIRECTORY}/samba/etc /run/settings {FILES}
-            mount --bind -o ro {DIRECTORY} /run/settings
-            mount --bind -o ro {DIRECTORY}/samba/etc /etc
+            mount --make-shared /srv
+            mkdir -p {runtime} /run/systemd/notify /run/systemd/journal {FILES} {VERSIONS}
             chmod 777 {FILES}; chgrp {smb.GROUP_ID} {FILES}/..; chmod 710 {FILES}/..
             ip link add name service type veth peer name other
             ip address add {ADDRESS}/24 dev service
@@ -182,8 +195,18 @@ def test_only_users_with_their_password_have_access(server: Server) -> None:
     )
     for login in ("alice%second", "alice%", "carol%first", "root%", "nobody%", "%"):
         assert re.search("LOGON_FAILURE|ACCESS_DENIED", server.ask(login, "ls")), login
-    server.host.sh(f"ln -s {DIRECTORY}/samba/etc/passwd {FILES}/link")
+    server.host.sh(f"ln -s /etc/passwd {FILES}/link")
     assert "NT_STATUS" in server.ask("alice%first", "get link -")
+
+
+@pytest.mark.long
+def test_the_server_sees_only_its_own_files_and_versions(server: Server) -> None:
+    server.host.sh(f"""
+        mkdir -p /srv/vastsky/other /srv/vastsky/.versions/other {FILES}/../state
+        mount -t tmpfs none /srv/vastsky/other; touch {FILES}/own
+    """)
+    found = server.host.sh(f"cd /proc/$(cat {DIRECTORY}/samba/smbd.pid)/root; find srv -empty")
+    assert sorted(found.split()) == ["srv/share/files/own", VERSIONS[1:]]
 
 
 @pytest.mark.long
@@ -205,7 +228,7 @@ def test_reload_applies_users_and_disconnects_only_removed_ones(server: Server) 
 
 @pytest.mark.long
 def test_snapshots_appear_and_disappear_as_previous_versions(server: Server) -> None:
-    snapshot = f"/srv/vastsky/.versions/{ID}/20260102-030405"
+    snapshot = f"{VERSIONS}/20260102-030405"
     version = "@GMT-2026.01.02-03.04.05"
     server.host.sh(f"echo present >{FILES}/file")
     assert "@GMT" not in server.ask("alice%first", "allinfo file")

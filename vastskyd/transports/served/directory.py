@@ -2,11 +2,13 @@
 
 import shutil
 from collections.abc import Mapping
+from contextlib import suppress
 from importlib import resources
 from pathlib import Path
 
 import msgspec
 
+from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.errors import DeviceError
 from vastskyd.ports.volume_target import ServedVolume
 
@@ -39,17 +41,34 @@ class SettingsDirectory:
                 steps = resources.files(__package__).joinpath("steps.bash")
                 self._replace("steps", steps.read_bytes())
             for name, text in files.items():
-                if name != "exports":
+                if name.startswith("etc/"):
+                    self._publish(name, text.encode())
+                elif name != "exports":
                     self._replace(name, text.encode())
                 elif not self.has(name) or (self.path / name).read_bytes() != text.encode():
                     (self.path / name).write_bytes(text.encode())  # the NFS unit mounts this inode
+            if applied.volume.serving.mount is not None:
+                # Unit files know only the volume's id. A new name gets a new directory.
+                self._link("mount", mount_point(applied.volume.name))
             self._replace("applied.json", msgspec.json.encode(applied))
         except OSError as error:
             raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error
 
-    def _replace(self, name: str, content: bytes) -> None:
+    def _publish(self, name: str, content: bytes) -> None:
+        """Writes a file of smbd's /etc, which it also reads with its users' permissions."""
+        (self.path / "etc").mkdir(exist_ok=True)
+        (self.path / "etc").chmod(0o755)
+        self._link("etc/mtab", "/proc/mounts")
+        self._replace(name, content, 0o644)
+
+    def _link(self, name: str, target: str) -> None:
+        with suppress(FileExistsError):
+            (self.path / name).symlink_to(target)
+
+    def _replace(self, name: str, content: bytes, mode: int = 0o600) -> None:
         temporary = self.path / f"{name}.new"
         temporary.write_bytes(content)
+        temporary.chmod(mode)
         temporary.replace(self.path / name)
 
     def has(self, marker: str) -> bool:

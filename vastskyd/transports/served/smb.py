@@ -1,7 +1,7 @@
 """Renders the configuration and the accounts of one share's Samba server.
 
-vastsky-smb@.service installs these files in `samba/` below the settings directory, and replaces
-its own /etc with `samba/etc`. The host therefore needs no accounts, and its Samba is not read.
+vastsky-smb@.service replaces its own /etc with `etc` in the settings directory. The host therefore
+needs no accounts, and its Samba is not read.
 """
 
 import re
@@ -15,6 +15,8 @@ from vastskyd.ports.volume_target import ServedVolume
 
 GROUP_ID: Final = 60999
 """The group of all SMB users. Neither distributions nor systemd allocate this number."""
+MOUNT: Final = "/srv/share"
+"""Stands for the mount point in the unit's sandbox, where it contains only `files`."""
 
 _VOLUME_ID: Final = re.compile(rf"[0-9a-f]{{{VOLUME_ID_DIGITS}}}")
 _PLAIN_PATH: Final = re.compile(r"(/[\w.+-]+)+", re.ASCII)
@@ -31,14 +33,14 @@ def settings(volume: ServedVolume, directory: str) -> dict[str, str]:
     if not _PLAIN_PATH.fullmatch(directory):
         raise InvalidError(f"the path {directory!r} has special characters")
     return {
-        "smb.conf": _section("global", _server_options(volume.volume, f"{directory}/samba"))
+        "etc/smb.conf": _section("global", _server_options(volume.volume, f"{directory}/samba"))
         + _section(volume.name, _share_options(volume, share)),
         "smbpasswd": "".join(map(_password_entry, share.users)),
-        "passwd": _account("root", 0, 0)
+        "etc/passwd": _account("root", 0, 0)
         + _account("nobody", 65534, 65534)
         + "".join(_account(user.name, user.uid, GROUP_ID) for user in share.users),
-        "group": f"root:x:0:\nnogroup:x:65534:\n_share:x:{GROUP_ID}:\n",
-        "nsswitch.conf": "passwd: files\ngroup: files\nhosts: files\n",
+        "etc/group": f"root:x:0:\nnogroup:x:65534:\n_share:x:{GROUP_ID}:\n",
+        "etc/nsswitch.conf": "passwd: files\ngroup: files\nhosts: files\n",
         # Samba imports this file into an empty secrets.tdb, which saves running `net setlocalsid`.
         "MACHINE.SID": f"{machine_sid(volume.volume)}\n",
     }
@@ -92,11 +94,10 @@ def _server_options(volume: VolumeId, runtime: str) -> dict[str, str]:
 
 
 def _share_options(volume: ServedVolume, share: Share) -> dict[str, str]:
-    mount = f"{MOUNT_ROOT}/{volume.name}"
     # Data that an SMB client caches is invisible to NFS clients.
     caching = "no" if share.nfs else "yes"
     return {
-        "path": f"{mount}/files",
+        "path": f"{MOUNT}/files",
         "read only": "no",
         # A reload disconnects users who are no longer listed. An empty list would allow everyone,
         # and root has no password.
@@ -110,7 +111,7 @@ def _share_options(volume: ServedVolume, share: Share) -> dict[str, str]:
         "map archive": "no",
         "acl allow execute always": "yes",
         "vfs objects": "shadow_copy2",
-        "shadow:mountpoint": mount,
+        "shadow:mountpoint": MOUNT,
         "shadow:snapdir": f"{MOUNT_ROOT}/.versions/{volume.volume}",
         "shadow:format": "%Y%m%d-%H%M%S",
         "shadow:sort": "desc",

@@ -2,7 +2,7 @@
 #
 # vastskyd copies this file beside the volume's `environment`, so the release that started a step
 # also stops it. Every step can be repeated. It is not written in Python because clients wait for
-# these steps, one after the other, during a failover.
+# these steps, one after the other, during a failover. For the same reason it prefers builtins.
 set -euo pipefail
 shopt -s nullglob
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
@@ -31,18 +31,20 @@ must() {
 
 # --- mount --------------------------------------------------------------------------------------
 
-# Unlike mountpoint(1), this does not access the file system, which may have failed.
-is_mounted() { findmnt --nocanonicalize --mountpoint "$1" >/dev/null; }
+# Leaves the type and the options in BASH_REMATCH. Unlike mountpoint(1), this does not access the
+# file system, which may have failed.
+is_mounted() { [[ $(</proc/self/mounts) =~ " $1 "([^ ]+)" "([^ ]+) ]]; }
 
 # `mounted` exists while the mount point is ours.
 mount_start() {
     if ! is_mounted "$MOUNT"; then
         # DEVICE may have been removed, and its number given to another volume.
         [[ ! -e $SETTINGS/fenced ]] || fail "this head was fenced while it served the volume"
-        [[ $(realpath -m "${MOUNT%/*}") == "${MOUNT%/*}" ]] ||
+        [[ ! -L ${MOUNT%/*} && ! -L ${MOUNT%/*/*} ]] ||
             fail "the path ${MOUNT%/*} contains a symbolic link; replace it with a bind mount"
         prepare_file_system
-        mkdir -p "$MOUNT"
+        # smbd's sandbox needs the directory of the versions even while there are none.
+        mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"}
         : >"$SETTINGS/mounted"
         must "mount the file system" mount -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
     fi
@@ -72,7 +74,9 @@ prepare_file_system() {
     [[ $output == *USAGE=filesystem* ]] ||
         fail "the volume contains $(sed -n 's/^TYPE=//p' <<<"$output" | grep . ||
             echo a partition table), which is not a file system"
-    output=$(fsck -T "$DEVICE" -- -p 2>&1) || status=$?
+    local check=(fsck -T "$DEVICE" -- -p)
+    [[ $output != *$'\n'TYPE=ext4* ]] || check=(e2fsck -p "$DEVICE")
+    output=$("${check[@]}" 2>&1) || status=$?
     # fsck(8): 1 and 2 mean that errors were corrected, and 4 that errors remain.
     ((!(status & 4))) || fail "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
     ((status < 4)) || fail "cannot check the file system: $output"
@@ -133,14 +137,16 @@ mount_reload() {
 
 set_synchronous() {
     local present=async
-    [[ ,$(findmnt --noheadings --output OPTIONS --mountpoint "$MOUNT"), != *,sync,* ]] || present=sync
+    is_mounted "$MOUNT" || return 0
+    [[ ,${BASH_REMATCH[2]}, != *,sync,* ]] || present=sync
     # fsconfig(2) refuses dirsync in a remount. Without the device, mount(8) would add it again.
     [[ ,$MOUNT_OPTIONS, == *,$present,* ]] || must "change the mount options" \
         mount -o "remount,${MOUNT_OPTIONS/,dirsync/}" "$DEVICE" "$MOUNT"
 }
 
 grow_file_system() {
-    case $(findmnt --noheadings --first-only --output FSTYPE --mountpoint "$MOUNT") in
+    is_mounted "$MOUNT" || return 0
+    case ${BASH_REMATCH[1]} in
     ext[34]) must "grow the file system" resize2fs "$DEVICE" ;;
     xfs) must "grow the file system" xfs_growfs -d "$MOUNT" ;;
     btrfs) must "grow the file system" btrfs filesystem resize max "$MOUNT" ;;
@@ -157,7 +163,7 @@ mount_stop() {
     done
     ! is_mounted "$MOUNT" || must "unmount $MOUNT" unmount
     UNITS='' bind_units
-    rmdir "$MOUNT" || true
+    rmdir "$MOUNT" ${SMB_GROUP:+"$VERSIONS"} || true
     rm "$SETTINGS/mounted"
 }
 
@@ -182,7 +188,6 @@ mount_versions() {
         # A snapshot can be older than the file system. That must not keep the others away.
         mount -o "$options,X-mount.mkdir" "${each#*=}" "$path" || rmdir "$path"
     done
-    [[ -n $SNAPSHOTS || ! -d $VERSIONS ]] || rmdir "$VERSIONS"
 }
 
 # A client that reads a deleted snapshot loses its connection, and connects again.
@@ -278,11 +283,11 @@ net_settings() {
     done
 }
 
-has_host_link() { ip link show dev "$HOST_LINK" &>/dev/null; }
+has_host_link() { [[ $(</proc/net/dev) == *"$HOST_LINK:"* ]]; }
 
 # Closed sockets keep a namespace alive for minutes, and with it the address.
 net_stop() {
-    ip link delete "$HOST_LINK" 2>/dev/null || true
+    ! has_host_link || ip link delete "$HOST_LINK" || true
     [[ -e /run/netns/$NAMESPACE ]] || return 0
     ip -netns "$NAMESPACE" link delete service 2>/dev/null || true
     ip netns delete "$NAMESPACE"
@@ -365,10 +370,9 @@ links_are_down() {
 # set the grace time of the host's lock manager.
 nfs_run() {
     local nfsd=/proc/fs/nfsd pipes=/var/lib/nfs/rpc_pipefs
-    mkdir "$pipes"
     : >/var/lib/nfs/etab
     must "mount the nfsd file system" mount -t nfsd nfsd "$nfsd"
-    must "mount rpc_pipefs" mount -t rpc_pipefs sunrpc "$pipes"
+    must "mount rpc_pipefs" mount -t rpc_pipefs -o X-mount.mkdir sunrpc "$pipes"
     trap 'echo 0 >/proc/fs/nfsd/threads' EXIT
     trap 'exit 0' TERM
     nfsdcld --foreground --pipefsdir "$pipes" --storagedir "$MOUNT/state/nfs" &
@@ -390,7 +394,7 @@ nfs_run() {
     must "start nfsd" unshare --uts bash -c \
         "echo $NAMESPACE >/proc/sys/kernel/hostname && echo 16 >$nfsd/threads"
     kill -0 "$exporter" 2>/dev/null || fail "rpc.mountd did not start"
-    rm -f "$SETTINGS/problem"
+    [[ ! -e $SETTINGS/problem ]] || rm -f "$SETTINGS/problem"
     systemd-notify --ready
     # `wait -n` ignores a process that has already ended.
     ! { kill -0 "$tracker" && kill -0 "$exporter"; } 2>/dev/null || wait -n || true

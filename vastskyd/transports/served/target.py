@@ -154,7 +154,9 @@ class ServedVolumes:
         job, mount = self._systemd.job, plan.foundations(volume)[:1]
         directory, failures = self._directory(volume.volume), []
         directory.mark_started(started=False)
-        await job("start", plan.foundations(volume))
+        # Our own servers are ordered after them; a user's units only once the mount has started.
+        if old is not None or volume.serving.units:
+            await job("start", plan.foundations(volume))
         if old is not None and (not old.complete or old.volume.serving != volume.serving):
             await job("reload", mount)  # for mount options and drop-ins
             states = await self._systemd.states(plan.file_servers(volume))
@@ -182,8 +184,9 @@ class ServedVolumes:
 
     async def _start_servers(self, volume: ServedVolume) -> list[DeviceError]:
         """Returns the failure of a server if the others can still answer their clients."""
+        units = (*plan.foundations(volume), *plan.servers(volume), *plan.tickler(volume))
         try:
-            await self._systemd.job("start", (*plan.servers(volume), *plan.tickler(volume)))
+            await self._systemd.job("start", units)
         except DeviceError as error:
             states = await self._systemd.states(plan.servers(volume))
             if not any(state.running and state.pid for state in states.values()):
