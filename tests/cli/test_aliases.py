@@ -53,6 +53,7 @@ SUGGESTIONS = [
     ("volume enrol", "`vastskyctl disk enrol`"),
     ("list", "`vastskyctl volume list`"),
     ("ls", "`vastskyctl disk list`"),
+    ("objects set media --locations 2", "`vastskyctl objects change STORE`"),
     ("statsu", "`vastskyctl status`"),
     ("volume atach data", "`vastskyctl volume attach`"),
     ("volume shrink data 10G", "a volume cannot shrink"),

@@ -189,6 +189,11 @@ DRY_RUNS = [
     ["share", "adopt", "data", "--address", "192.0.2.10/24", "--smb"],
     ["share", "set", "data", "--smb"], ["share", "delete", "data"],
     ["share", "user", "remove", "data", "alice"],
+    ["objects", "create", "media", "1G", "--address", "192.0.2.20/24"],
+    ["objects", "change", "media", "--locations", "2"], ["objects", "delete", "media"],
+    ["objects", "key", "remove", "media", "web"], ["objects", "spread", "media", "--off"],
+    ["objects", "set", "add", "media", "1G"], ["objects", "set", "weight", "media", "1", "0"],
+    ["objects", "set", "remove", "media", "1"],
     ["backup", "target", "add", "nas", "/mnt", "--password-file", PASSWORD_FILE],
     ["backup", "target", "remove", "nas"], ["backup", "create", "data"],
     ["backup", "schedule", "data", "--every", "1d"], ["backup", "verify", "data"],
@@ -242,8 +247,10 @@ def test_every_change_has_a_dry_run() -> None:
               ("cluster", "backup"), ("cluster", "restore"), ("backup", "extract"),
               ("volume", "take"), ("volume", "leave"), ("volume", "import")}  # fmt: skip
     reads = {"status", "top", "list", "show", "explain", "wait", "events", "changes", "export"}
+    reads |= {"ca", "locate"}
     acts = {path for path in _commands(main) if path[-1] not in reads}
     without_key = {("share", "user", "add"), ("share", "user", "password")}  # test_share.py
+    without_key.add(("objects", "key", "add"))  # test_objects.py
     covered = {path for path in acts for each in DRY_RUNS if tuple(each[: len(path)]) == path}
     assert covered == acts - others - without_key
 

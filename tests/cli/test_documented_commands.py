@@ -50,7 +50,7 @@ def in_block(block: str) -> Iterator[str]:
     for line in block.splitlines():
         found = re.search(r"(?<![\w/@-])vastskyctl (?=[a-zA-Z-]).*", line)
         if found is not None:
-            typed = re.split(r"\s+[#(&|;]|\s{3,}|[`)]", found[0])[0]
+            typed = re.split(r"\s+[#(&|;>]|\s{3,}|[`)]", found[0])[0]
             quotes = [mark for mark in "\"'" if typed.count(mark) % 2]  # of the surrounding text
             yield typed.rpartition(quotes[0])[0] if quotes else typed
 

@@ -143,6 +143,43 @@ SHARE = views.ShareView(
     smb=True, users=(views.ShareUserView(name="alice", uid=1000),), clients=3,
     nfs_source="192.0.2.10:/", smb_source="//192.0.2.10/data",
 )  # fmt: skip
+SET = views.StorePartView(
+    id=1, volume="media-set-1", volume_id=VolumeId("v8"), size_bytes=4 * GIB, health="redundant",
+    copies=2, copies_in_sync=2, hosts=(NodeId("m1"), NodeId("store2")), head="m1",
+    standby=(NodeId("store2"),), rack="a", state=ServiceState.SERVING, message="",
+    endpoint="https://10.0.0.1:19205", weight=10, draining=False,
+)  # fmt: skip
+STORE = views.StoreView(
+    id=VolumeId("v7"), name="media", state=views.StoreState.SERVING, message="",
+    address="192.0.2.20/24", endpoint="https://192.0.2.20:9000", dns_names=("s3.example.com",),
+    ca_certificate="-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n",
+    ca_expires_s=2e9, certificate_expires_s=1.9e9, locations=1, size_bytes=4 * GIB, index_url="",
+    index=msgspec.structs.replace(
+        SET, id=0, volume="media-index", volume_id=VolumeId("v7"), size_bytes=GIB, weight=0,
+    ),
+    sets=(SET,),
+    keys=(
+        views.StoreKeyView(
+            name="web", key_id="VSWEB", read_only=True, buckets=("photos",), created_s=1.7e9
+        ),
+    ),
+    spread=views.SpreadView(
+        bucket="photos", networks=("192.0.2.0/24",), read_only=False, at_time_s=0.0, at_name="",
+        rpc_address="192.0.2.20:18800", http_url="http://192.0.2.20:18080",
+    ),
+)  # fmt: skip
+STORE_STATISTICS = views.StoreStatistics(parts=(
+    views.StorePartStatistics(id=0, head="m1", epoch=1, clock_s=10.0, free_bytes=GIB // 2),
+    views.StorePartStatistics(
+        id=1, head="m1", epoch=1, clock_s=10.0, free_bytes=GIB, items=81220, used_bytes=3 * GIB
+    ),
+))  # fmt: skip
+VERSIONS = views.ObjectVersionList(versions=(
+    views.ObjectVersion(
+        version_id="60a1", time_s=1.7e9, name="original", size_bytes=GIB,
+        places=(views.ObjectPlace(set_id=1, volume=SET.volume, head="m1", hosts=SET.hosts),),
+    ),
+))  # fmt: skip
 RECOVERED = views.RecoveryView(recovering=False, why="", nodes=("m1",), kept_as="/x/manager.db.1")
 JOIN = views.Initialised(
     cluster=ClusterId("c1"), cluster_name="demo", node=NodeId("m1"), roles=ALL_ROLES,
@@ -190,6 +227,15 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.SetSharePassword: JobKind.SHARE,
     requests.RemoveShareUser: JobKind.SHARE,
     requests.DeleteShare: JobKind.DELETE,
+    requests.CreateStore: JobKind.STORE,
+    requests.SetStore: JobKind.STORE,
+    requests.AddStoreKey: JobKind.STORE,
+    requests.RemoveStoreKey: JobKind.STORE,
+    requests.AddStoreSet: JobKind.STORE,
+    requests.SetStoreWeight: JobKind.STORE,
+    requests.SetStoreSpread: JobKind.STORE,
+    requests.RemoveStoreSet: JobKind.DRAIN,
+    requests.DeleteStore: JobKind.DELETE,
     requests.AttachSnapshot: JobKind.SNAPSHOT,
     requests.DetachSnapshot: JobKind.SNAPSHOT,
 }
@@ -212,6 +258,7 @@ class FakeCluster:
         self.volumes: tuple[views.VolumeView, ...] = VOLUMES
         self.nodes: tuple[views.NodeView, ...] = NODES
         self.share = SHARE
+        self.store = STORE
         self.targets: tuple[views.BackupTargetView, ...] = (NAS,)
         self.backups: tuple[views.VolumeBackup, ...] = (FIRST, SECOND)
         self.ranges = CHANGES
@@ -304,6 +351,9 @@ class FakeCluster:
             requests.ServeMount: requests.Done,
             requests.StopServing: requests.Done,
             requests.ListShares: lambda: views.ShareList(shares=(self.share,)),
+            requests.ListStores: lambda: views.StoreList(stores=(self.store,)),
+            requests.ShowStoreStatistics: lambda: STORE_STATISTICS,
+            requests.LocateObject: lambda: VERSIONS,
             requests.UnshareVolume: requests.Done,
             requests.RemoveBackupTarget: requests.Done,
             requests.SetBackupSchedule: requests.Done,

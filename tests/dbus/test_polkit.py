@@ -74,6 +74,7 @@ async def ask(
 TRUE = Variant("b", True)
 DATA = {"object": "v1", "name": "data"}
 NAS = {"name": "nas"}
+MEDIA = ("manage-object-stores", {"name": "media"})
 JOB = {"object": "j1", "name": "data"}
 SDB = {"object": "m1:/dev/sdb", "name": "m1:/dev/sdb"}
 STORE = {"object": "store2", "name": "store2"}
@@ -83,6 +84,17 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "CreateVolume", "sta{sv}", ["new", 1, {}], "create-volume", {"name": "new"}),
     (ROOT, "CreateVolume", "sta{sv}", ["", 1, {}], "create-volume", {"name": ""}),
     (ROOT, "CreateShare", "stsa{sv}", ["new", 1, "", {}], "manage-shares", {"name": "new"}),
+    (ROOT, "CreateStore", "stsa{sv}", ["media", 1, "", {}], *MEDIA),
+    (ROOT, "SetStore", "sa{sv}", ["media", {}], *MEDIA),
+    (ROOT, "AddStoreKey", "ssssa{sv}", ["media", "alice", "id", "secret", {}], *MEDIA),
+    (ROOT, "RemoveStoreKey", "ssa{sv}", ["media", "alice", {}], *MEDIA),
+    (ROOT, "AddStoreSet", "sta{sv}", ["media", 1, {}], *MEDIA),
+    (ROOT, "SetStoreWeight", "sxxa{sv}", ["media", 1, 1, {}], *MEDIA),
+    (ROOT, "RemoveStoreSet", "sxa{sv}", ["media", 1, {}], *MEDIA),
+    (ROOT, "RemoveStoreSet", "sxa{sv}", ["a", 1, {"force": TRUE}], "destroy-data", {"name": "a"}),
+    (ROOT, "SetStoreSpread", "sa{sv}", ["media", {}], *MEDIA),
+    (ROOT, "LocateObject", "sssa{sv}", ["media", "bucket", "key", {}], *MEDIA),
+    (ROOT, "DeleteStore", "sa{sv}", ["media", {}], "destroy-data", {"name": "media"}),
     (ROOT, "CreateToken", "asa{sv}", [["head"], {}], "manage-nodes", {}),
     (ROOT, "SetCopiesApart", "sa{sv}", ["host", {}], "change-cluster", {}),
     (ROOT, "SetTransport", "sa{sv}", ["nbd", {}], "change-cluster", {}),

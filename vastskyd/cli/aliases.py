@@ -21,6 +21,8 @@ _BY_GROUP = {
     },
     "share": {"add": "create", "new": "create", "rm": "delete", "remove": "delete"},
     "user": {"create": "add", "rm": "remove", "delete": "remove", "passwd": "password"},
+    "objects": {"add": "create", "new": "create", "rm": "delete", "remove": "delete"},
+    **{name: {"create": "add", "rm": "remove", "delete": "remove"} for name in ("key", "set")},
     "backup": {"new": "create", "rm": "delete", "remove": "delete", "check": "verify"},
     "target": {"create": "add", "new": "add", "rm": "remove", "delete": "remove"},
     "disk": {"enroll": "enrol", "add": "enrol", "rm": "retire", "remove": "retire"},
@@ -52,6 +54,11 @@ _ABSENT = {
         **dict.fromkeys(("grow", "resize"), "use `vastskyctl volume grow NAME SIZE`"),
         "failover": "use `vastskyctl volume failover NAME`",
         "rename": "use `vastskyctl volume rename NAME NEW`",
+    },
+    "objects": {
+        **dict.fromkeys(("grow", "resize"), "use `vastskyctl volume grow NAME-set-1 SIZE`"),
+        "failover": "use `vastskyctl volume failover NAME-index`, or name a set's volume",
+        **dict.fromkeys(("bucket", "mb", "put", "get"), "use an S3 client for buckets and objects"),
     },
     "backup": {
         "cancel": "find its job with `vastskyctl job list --running`, then use"
@@ -115,6 +122,11 @@ class Group(click.Group):
             similar = [f"{root.command_path} {each}" for each in root.command._in_groups(word)]
         if not similar:
             absent = absent or next((w[word] for w in _ABSENT.values() if word in w), "")
+        if self.name == "set" and not get_close_matches(word, self.commands):
+            absent = (
+                "`vastskyctl objects show STORE` lists a store's sets, and"
+                " `vastskyctl objects change STORE` changes its settings"
+            )
         if self.name == "snapshot" and "@" in word:
             similar = [f"{ctx.command_path} create {word}"]
         if absent:

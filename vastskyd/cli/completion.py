@@ -91,6 +91,22 @@ def share_user_names(ctx: click.Context, param: click.Parameter, incomplete: str
     return _matching((user.name for user in users), ctx, param, incomplete)
 
 
+def _stores() -> list[str]:
+    answer = _ask(requests.ListStores(), views.StoreList)
+    return [store.name for store in answer.stores] if answer else []
+
+
+def _store_completer(names: Callable[[views.StoreView], Iterable[str]]) -> Completer:
+    """Returns a completer for names within the command's STORE argument."""
+
+    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+        store = ctx.params.get("store")
+        answer = _ask(requests.ListStores(store=store), views.StoreList) if store else None
+        return _matching(names(answer.stores[0]) if answer else (), ctx, param, incomplete)
+
+    return complete
+
+
 def _backup_targets() -> list[str]:
     answer = _ask(requests.ListBackupTargets(), views.BackupTargetList)
     return [target.name for target in answer.targets] if answer else []
@@ -207,6 +223,9 @@ def disks_to_enrol(ctx: click.Context, param: click.Parameter, incomplete: str) 
 volume_names = _completer(_volumes)
 snapshot_names = _completer(_snapshots)
 share_names = _completer(_shares)
+store_names = _completer(_stores)
+store_key_names = _store_completer(lambda store: (key.name for key in store.keys))
+store_set_ids = _store_completer(lambda store: (str(each.id) for each in store.sets))
 backup_names = _completer(_latest_backups)
 backup_target_names = _completer(_backup_targets)
 node_names = _completer(_nodes)

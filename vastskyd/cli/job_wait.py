@@ -24,7 +24,9 @@ WAIT_S = 20.0  # the manager answers earlier if the job has changed
 QUICK_S = 0.5  # no progress bar for shorter jobs
 PAUSE_S = 0.2
 RECONNECT_S = 60.0  # long enough for the manager or vastskyd to restart
-_BACKUP_KINDS = (JobKind.TARGET, JobKind.BACKUP, JobKind.RESTORE, JobKind.VERIFY, JobKind.PRUNE)
+_CANCELLABLE = (
+    JobKind.TARGET, JobKind.BACKUP, JobKind.RESTORE, JobKind.VERIFY, JobKind.PRUNE, JobKind.DRAIN,
+)  # fmt: skip
 
 
 def start_job(
@@ -200,7 +202,7 @@ def wait_visibly(client: "Client", job: Job, *, as_json: bool, running: Sequence
         for each in running or (job,):
             text = f"job {each.id} continues; to wait for it: `vastskyctl job wait {each.id}`"
             say(text, err=True)
-            if each.kind in _BACKUP_KINDS:
+            if each.kind in _CANCELLABLE:
                 say(f"to stop it: `vastskyctl job cancel {each.id}`", err=True)
         raise
 

@@ -24,6 +24,7 @@ _COMMANDS = LazyCommands(
         "volume": "volume.group:volume",
         "snapshot": "snapshot:snapshot",
         "share": "share.group:share",
+        "objects": "objects.group:objects",
         "backup": "backup.group:backup",
         "job": "job:job",
         "events": "events:events",

@@ -20,6 +20,18 @@ STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024  # a bundle of all public CA certificates has about 200 KiB
 
 
+class CommandWithSecret(click.Command):
+    """Does not quote extra arguments in its error, because one may be the secret."""
+
+    allow_extra_args = True
+
+    def invoke(self, ctx: click.Context) -> object:
+        if ctx.args:
+            file = next(each.opts[0] for each in self.params if each.opts[0].endswith("-file"))
+            ctx.fail(f"too many arguments; a password or secret is never an argument: see {file}")
+        return super().invoke(ctx)
+
+
 def file_option(name: str, help_text: str) -> Callable[[F], F]:
     """Declares an option that names a file for `read_text` or `secret_from`."""
     return option(

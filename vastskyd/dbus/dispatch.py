@@ -165,7 +165,8 @@ class Service:
         A disk that is not enrolled has no id, and keeps its name.
         """
         if ref is None:
-            names = (getattr(request, each, None) for each in ("name", "backup", "volume"))
+            members = ("store", "name", "backup", "volume")
+            names = (getattr(request, each, None) for each in members)
             name = next(filter(None, names), getattr(request, "name", None))
             return "", {} if name is None else {"name": clean_detail(name)}
         if len(method.target) > 1:

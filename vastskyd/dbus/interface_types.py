@@ -195,8 +195,8 @@ class Method:
         written = record_out(request, wrap)
         options = {}
         for name in self.option_names:
-            default = members(self.request)[name].default
-            if name in written and getattr(request, name) != default:
+            member = members(self.request)[name]
+            if name in written and getattr(request, member.name) != member.default:
                 options[name] = written[name]
         return [*(member_to_dbus(request, name, wrap) for name in self.argument_names), options]
 

@@ -3,7 +3,7 @@
 The service, introspection, signals, vastskyctl and the manual page all use these definitions.
 """
 
-from vastskyd.dbus import backup_methods, share_methods
+from vastskyd.dbus import backup_methods, share_methods, store_methods
 from vastskyd.dbus.interface_types import Interface, Method, Property, Signal
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef
 from vastskyd.dbus.polkit_actions import Action
@@ -117,6 +117,7 @@ MANAGER = Interface(
         ),
         *share_methods.MANAGER_METHODS,
         *backup_methods.MANAGER_METHODS,
+        *store_methods.MANAGER_METHODS,
         Method(
             "CreateToken", requests.CreateToken,
             "Creates a token with which hosts can join until it expires.",

@@ -12,6 +12,7 @@ class Action(StrEnum):
     FAILOVER_VOLUME = "failover-volume"
     DESTROY_DATA = "destroy-data"
     MANAGE_SHARES = "manage-shares"
+    MANAGE_OBJECT_STORES = "manage-object-stores"
     MANAGE_DISKS = "manage-disks"
     MANAGE_NODES = "manage-nodes"
     MANAGE_CLUSTER = "manage-cluster"

@@ -23,6 +23,7 @@ _VERDICT_COLUMNS = (
     Column("NODE"), Column("PATH", least=16), Column("NEEDED", spare=2), Column("FREE", spare=1),
     Column("CONTIGUOUS", spare=3), Column("REASON", least=20),
 )  # fmt: skip
+_SERVICE_TITLES = {ServiceKind.SHARE: "Share", ServiceKind.STORE: "Object store"}
 _SNAPSHOT_COLUMNS = (
     Column("SNAPSHOT"), Column("CREATED", spare=1), Column("SIZE", spare=3),
     Column("CREATOR", spare=2), Column("DEVICE"),
@@ -80,7 +81,7 @@ def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
     clients = f", {service.clients} client{'' if service.clients == 1 else 's'}"
     state = paint(service.state) + (clients if service.clients else "")
     return (
-        ("Share" if service.kind is ServiceKind.SHARE else "Service", state),
+        (_SERVICE_TITLES.get(service.kind, "Service"), state),
         ("Mount point", service.mount_point),
         ("Owner", service.owner),
         ("Units", ", ".join(service.units)),

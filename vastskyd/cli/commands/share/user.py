@@ -20,24 +20,13 @@ from vastskyd.cli.options import (
 from vastskyd.cli.output.share import show_users
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.watch import print_answer, watch_option
-from vastskyd.cli.secrets import password_file_option, secret_from
+from vastskyd.cli.secrets import CommandWithSecret, password_file_option, secret_from
 from vastskyd.model.api import requests, views
 
 _share_argument = click.argument("share", callback=not_empty, shell_complete=share_names)
 _user_argument = click.argument("name", metavar="USER", shell_complete=share_user_names)
 _dry_run_option = option("--dry-run", field=requests.ChangeRequest.dry_run, is_flag=True)
 _PLACEHOLDER = "-"
-
-
-class _WithPassword(click.Command):
-    """Does not quote extra arguments in its error, because one may be the password."""
-
-    allow_extra_args = True
-
-    def invoke(self, ctx: click.Context) -> object:
-        if ctx.args:
-            ctx.fail("too many arguments; give the password at the prompt or with --password-file")
-        return super().invoke(ctx)
 
 
 @group
@@ -68,7 +57,7 @@ def list_(share: str, watch: bool, as_json: bool) -> None:
         )  # fmt: skip
 
 
-@user.command(cls=_WithPassword)
+@user.command(cls=CommandWithSecret)
 @_share_argument
 @click.argument("name", metavar="USER")
 @option("--uid", field=requests.AddShareUser.uid, type=click.IntRange(0, 2**32), metavar="N",
@@ -105,7 +94,7 @@ def add(
     )  # fmt: skip
 
 
-@user.command(cls=_WithPassword)
+@user.command(cls=CommandWithSecret)
 @_share_argument
 @_user_argument
 @password_file_option

@@ -135,6 +135,20 @@ class StoreView(Record):
     """The SpreadOSD API; none if it is off."""
 
 
+class StoreAccess(Record):
+    """A new access key. Only vastskyctl, which generates the secret, prints this record."""
+
+    store: StoreView
+    """The store before the key was added, with its endpoint and CA certificate."""
+    key_id: str
+    """The access key id; empty if no key was added."""
+    secret: str
+    """The secret access key; empty unless it was generated."""
+
+    def __repr__(self) -> str:
+        return f"StoreAccess(key_id={self.key_id!r})"
+
+
 class StoreList(Record):
     """A page of object stores."""
 

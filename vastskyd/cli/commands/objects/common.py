@@ -1,0 +1,111 @@
+"""Defines the arguments and steps that the commands of `vastskyctl objects` have in common."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import wraps
+from typing import TYPE_CHECKING
+from urllib.parse import parse_qs, quote, urlsplit
+
+import click
+
+from vastskyd.cli.commands.share.common import standby_heads
+from vastskyd.cli.completion import head_names, store_names
+from vastskyd.cli.job_wait import job_error, start_job, wait_visibly
+from vastskyd.cli.options import not_empty, option
+from vastskyd.cli.secrets import file_option, secret_from
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.records import COPIES_MAX
+from vastskyd.model.errors import VastskyError
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
+
+store_argument = click.argument("store", callback=not_empty, shell_complete=store_names)
+index_password_option = file_option(
+    "--index-password-file",
+    "Read the password for --index from FILE. For -, prompt or read standard input.",
+)
+
+
+def set_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Adds the options for the members of NewSet, which the command receives as `settings`."""
+
+    @option("--head", field=requests.NewSet.head, metavar="HEAD", callback=not_empty,
+            shell_complete=head_names, default_text="chosen automatically")  # fmt: skip
+    @option("--standby", field=requests.NewSet.standby, multiple=True, metavar="HEAD",
+            shell_complete=head_names, default_text="up to two, chosen automatically")  # fmt: skip
+    @option("--no-standby", is_flag=True, help="Do not fail over.")
+    @option("--copies", field=requests.NewSet.copies, type=click.IntRange(1, COPIES_MAX),
+            metavar="N", default=2, show_default=True)  # fmt: skip
+    @option("--thin", field=requests.NewSet.thin, is_flag=True)
+    @wraps(command)
+    def with_settings(
+        head: str | None,
+        standby: tuple[str, ...],
+        no_standby: bool,
+        copies: int,
+        thin: bool,
+        **others: object,
+    ) -> None:
+        heads = {"head": head or "", "standby": standby_heads(standby, no_standby)}
+        command(settings=heads | {"copies": copies, "thin": thin}, **others)
+
+    return with_settings
+
+
+def index_url(url: str | None, password_file: str | None) -> str:
+    """Returns the URL of --index with the password from the file. No error quotes the URL."""
+    if url is None:
+        if password_file:
+            raise click.UsageError("--index-password-file requires --index")
+        return ""
+    try:
+        parts = urlsplit(url)
+    except ValueError:
+        parts = urlsplit("")
+    if parts.scheme not in ("postgresql", "postgres"):
+        raise click.UsageError("--index needs a URL such as postgresql://USER@HOST/DATABASE")
+    if parts.password is not None or any("password" in name for name in parse_qs(parts.query)):
+        raise click.UsageError(
+            "other users can see a password in --index; use --index-password-file instead"
+        )
+    if not password_file:
+        return url
+    if not parts.username:
+        raise click.UsageError(
+            "--index-password-file needs a user: postgresql://USER@HOST/DATABASE"
+        )
+    password = quote(secret_from(password_file, "database password"), safe="")
+    user, _, host = parts.netloc.rpartition("@")
+    return parts._replace(netloc=f"{user}:{password}@{host}").geturl()
+
+
+def ask_store(client: "Client", name: str) -> views.StoreView:
+    return client.ask(requests.ListStores(store=name), views.StoreList).stores[0]
+
+
+def ask_statistics(client: "Client", store: views.StoreView) -> views.StoreStatistics:
+    """Returns no counters if they cannot be read, so that the rest can still be shown."""
+    with suppress(VastskyError):
+        return client.ask(requests.ShowStoreStatistics(store=store.id), views.StoreStatistics)
+    return views.StoreStatistics(parts=())
+
+
+def wait_for(client: "Client", job: Job, *, as_json: bool) -> None:
+    """Waits for the job without printing its result. Raises its error."""
+    job = wait_visibly(client, job, as_json=as_json)
+    if job.state is JobState.FAILED:
+        raise job_error(job)
+
+
+def change_store(
+    client: "Client", name: str, request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
+) -> views.StoreView | None:
+    """Runs the request's job, and returns the store without printing anything. After a dry run or
+    with `no_wait`, prints the answer instead and returns None."""
+    if request.dry_run or no_wait:
+        start_job(client, request, as_json=as_json, no_wait=no_wait)
+        return None
+    wait_for(client, client.ask(request, requests.JobStarted).job, as_json=as_json)
+    return ask_store(client, name)

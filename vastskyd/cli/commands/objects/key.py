@@ -1,0 +1,161 @@
+"""Defines the commands of `vastskyctl objects key`."""
+
+import os
+from base64 import b32encode
+from typing import TYPE_CHECKING
+
+import click
+
+from vastskyd.cli.aliases import group
+from vastskyd.cli.commands.objects.common import ask_store, change_store, store_argument, wait_for
+from vastskyd.cli.completion import store_key_names
+from vastskyd.cli.connect import connect
+from vastskyd.cli.job_wait import start_job
+from vastskyd.cli.options import (
+    RequestOptions,
+    change_options,
+    json_option,
+    no_wait_option,
+    not_empty,
+    option,
+)
+from vastskyd.cli.output.objects import show_access, show_keys
+from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.secrets import CommandWithSecret, file_option, secret_from
+from vastskyd.model.api import requests, views
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
+
+
+@group
+def key() -> None:
+    """Manage the S3 access keys of an object store."""
+
+
+@key.command("list")
+@store_argument
+@watch_option
+@json_option
+def list_(store: str, watch: bool, as_json: bool) -> None:
+    """List a store's access keys, without their secrets.
+
+    \b
+    Example:
+      vastskyctl objects key list media
+
+    With --json: StoreKeyList.
+    """
+    with connect() as client:
+        print_answer(
+            lambda: views.StoreKeyList(keys=ask_store(client, store).keys), show_keys,
+            as_json=as_json, watch=watch,
+        )  # fmt: skip
+
+
+@key.command(cls=CommandWithSecret)
+@store_argument
+@click.argument("name")
+@option("--read-only", field=requests.AddStoreKey.read_only, is_flag=True)
+@option("--bucket", "buckets", field=requests.AddStoreKey.buckets, multiple=True, metavar="BUCKET",
+        callback=not_empty, default_text="all buckets")  # fmt: skip
+@option("--key-id", field=requests.AddStoreKey.key_id, metavar="ID", callback=not_empty,
+        default_text="generated")  # fmt: skip
+@file_option(
+    "--secret-file",
+    "Read the secret from FILE instead of generating it. For -, prompt or read standard input.",
+)
+@option("--dry-run", field=requests.ChangeRequest.dry_run, is_flag=True)
+@json_option
+def add(
+    store: str,
+    name: str,
+    read_only: bool,
+    buckets: tuple[str, ...],
+    key_id: str | None,
+    secret_file: str | None,
+    dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Add an access key, and show its secret once.
+
+    The command returns when the running gateways accept the key. To keep a key that clients already
+    use, pass --key-id and --secret-file; that secret is not printed.
+
+    \b
+    Examples:
+      vastskyctl objects key add media alice
+      vastskyctl objects key add media web --read-only --bucket photos
+
+    With --json: StoreAccess.
+    """
+    request = requests.AddStoreKey(
+        store=store,
+        name=name,
+        key_id=key_id or new_key_id(),
+        secret=secret_from(secret_file, "secret key") if secret_file else new_secret(),
+        read_only=read_only,
+        buckets=buckets,
+        dry_run=dry_run,
+    )
+    with connect() as client:
+        if dry_run:
+            start_job(client, request, as_json=as_json, no_wait=False)
+        else:
+            found = ask_store(client, store)
+            add_key(client, found, request, show_secret=not secret_file, as_json=as_json)
+
+
+def new_key_id() -> str:
+    """Returns 20 capital letters and digits, like the ids of AWS."""
+    return "VS" + b32encode(os.urandom(15)).decode()[:18]
+
+
+def new_secret() -> str:
+    return os.urandom(20).hex()
+
+
+def add_key(
+    client: "Client",
+    store: views.StoreView,
+    request: requests.AddStoreKey,
+    *,
+    show_secret: bool,
+    as_json: bool,
+) -> None:
+    """Prints the secret before it waits, because the key stays if the command is interrupted."""
+    job = client.ask(request, requests.JobStarted).job
+    secret = request.secret if show_secret else ""
+    access = views.StoreAccess(store=store, key_id=request.key_id, secret=secret)
+    if as_json:
+        print_json(access)
+    else:
+        show_access(access, request.name, read_only=request.read_only, buckets=request.buckets)
+    wait_for(client, job, as_json=as_json)
+
+
+@key.command()
+@store_argument
+@click.argument("name", callback=not_empty, shell_complete=store_key_names)
+@change_options
+@no_wait_option
+@json_option
+def remove(store: str, name: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+    """Remove an access key, given by name or id.
+
+    Its presigned URLs stop working too. Its objects stay.
+
+    \b
+    Example:
+      vastskyctl objects key remove media alice
+
+    With --json: StoreView; Job with --no-wait.
+    """
+    request = options.apply(requests.RemoveStoreKey(store=store, name=name))
+    with connect() as client:
+        found = change_store(client, store, request, as_json=as_json, no_wait=no_wait)
+    if found is not None and as_json:
+        print_json(found)
+    elif found is not None:
+        say(f"removed key {name} from object store {found.name}")

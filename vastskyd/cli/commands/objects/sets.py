@@ -1,0 +1,169 @@
+"""Defines the commands of `vastskyctl objects set`."""
+
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from vastskyd.cli.aliases import group
+from vastskyd.cli.commands.objects.common import (
+    ask_statistics,
+    change_store,
+    set_options,
+    store_argument,
+)
+from vastskyd.cli.commands.volume.group import WithSize, size_argument
+from vastskyd.cli.completion import store_set_ids
+from vastskyd.cli.connect import connect
+from vastskyd.cli.job_wait import check_request, start_job
+from vastskyd.cli.options import (
+    RequestOptions,
+    change_options,
+    json_option,
+    no_wait_option,
+    option,
+    yes_option,
+)
+from vastskyd.cli.output.objects import show_parts
+from vastskyd.cli.output.text import print_json, require_terminal
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.stores import SET_ID_MAX, WEIGHT_DEFAULT, WEIGHT_MAX
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
+
+
+def _set_id(ctx: click.Context, param: click.Parameter, value: str) -> int:
+    if not (
+        value.isascii() and value.isdigit() and len(value) < 6 and 0 < int(value) <= SET_ID_MAX
+    ):
+        raise click.BadParameter("use a number from the SET column of `objects show`", ctx, param)
+    return int(value)
+
+
+_set_argument = click.argument(
+    "set_id", metavar="SET", callback=_set_id, shell_complete=store_set_ids
+)
+
+
+@group
+def sets() -> None:
+    """Add, weight and remove the sets of an object store.
+
+    A set is a volume that holds the data of objects, and whose head runs a gateway. New files are
+    distributed by weight. `objects show` lists the sets, and `objects change` changes the store's
+    settings.
+    """
+
+
+sets.name = "set"
+
+
+@sets.command(cls=WithSize)
+@store_argument
+@size_argument
+@option("--weight", field=requests.AddStoreSet.weight, type=int, metavar="N",
+        default=WEIGHT_DEFAULT, show_default=True)  # fmt: skip
+@set_options
+@change_options
+@no_wait_option
+@json_option
+def add(
+    store: str,
+    size: int,
+    weight: int,
+    settings: dict[str, Any],
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Add a set on a new volume.
+
+    Existing files are not moved to it.
+
+    \b
+    Example:
+      vastskyctl objects set add media 2T --head head3 --weight 20
+
+    With --json: StoreView; Job with --no-wait.
+    """
+    request = requests.AddStoreSet(store=store, size_bytes=size, weight=weight, **settings)
+    with connect() as client:
+        found = change_store(
+            client, store, options.apply(request), as_json=as_json, no_wait=no_wait
+        )
+        _report(client, found, as_json=as_json)
+
+
+@sets.command()
+@store_argument
+@_set_argument
+@click.argument("weight", type=click.IntRange(0, WEIGHT_MAX))
+@change_options
+@no_wait_option
+@json_option
+def weight(
+    store: str, set_id: int, weight: int, options: RequestOptions, no_wait: bool, as_json: bool
+) -> None:
+    """Change a set's share of new files.
+
+    The default weight is 10. A set with weight 0 gets no new files, but its objects stay readable.
+    This command also stops the removal of the set.
+
+    \b
+    Example:
+      vastskyctl objects set weight media 1 0
+
+    With --json: StoreView; Job with --no-wait.
+    """
+    request = options.apply(requests.SetStoreWeight(store=store, set_id=set_id, weight=weight))
+    with connect() as client:
+        found = change_store(client, store, request, as_json=as_json, no_wait=no_wait)
+        _report(client, found, as_json=as_json)
+
+
+def _report(client: "Client", store: views.StoreView | None, *, as_json: bool) -> None:
+    if store is not None and as_json:
+        print_json(store)
+    elif store is not None:
+        show_parts(store, ask_statistics(client, store))
+
+
+@sets.command()
+@store_argument
+@_set_argument
+@option("--force", field=requests.RemoveStoreSet.force, is_flag=True)
+@yes_option
+@change_options
+@no_wait_option
+@json_option
+def remove(
+    store: str,
+    set_id: int,
+    force: bool,
+    yes: bool,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Move a set's files to the other sets, and delete its volume.
+
+    All objects stay accessible meanwhile. Only --force asks for confirmation.
+
+    \b
+    Example:
+      vastskyctl objects set remove media 1
+
+    With --json: Job.
+    """
+    request = options.apply(requests.RemoveStoreSet(store=store, set_id=set_id, force=force))
+    confirmed = not force or yes or options.dry_run
+    if not confirmed:
+        require_terminal()
+    with connect() as client:
+        if not confirmed:
+            check_request(client, request)
+            click.confirm(
+                f"Delete set {set_id} of {store}? Objects without a copy in another set are lost.",
+                abort=True,
+            )
+        start_job(client, request, as_json=as_json, no_wait=no_wait)
