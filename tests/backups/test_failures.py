@@ -220,7 +220,7 @@ def test_block_device_that_stalls_is_not_mistaken_for_a_silent_target(volume):
         backing = stack.enter_context(
             view.open_view(source.device, 0, Limits(threading.Event(), 60))
         )
-        piece = Path(backing.mount(encode(manifest) + b"\n"), manifest.piece_path(0))
+        piece = Path(backing.mount(encode(manifest) + b"\n"), "pieces/0000", 16 * "0")
         device = subprocess.check_output([losetup, "-rf", "--show", piece], text=True).strip()
         stack.callback(subprocess.run, [losetup, "--detach", device], check=True)
         pid = child_with("vastskyd.backups.view_server")

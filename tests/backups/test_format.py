@@ -19,7 +19,7 @@ from tools.releases.samples.text import unpack
 from vastskyd.backups.archive import read_pieces
 from vastskyd.backups.listing import decode_snapshots, list_backups, list_catalog
 from vastskyd.backups.pieces import MANIFEST_MAX_BYTES, PIECES_MAX, decode_manifest, plan
-from vastskyd.backups.values import SIZE_MAX_BYTES, Source, VolumeInfo
+from vastskyd.backups.values import SIZE_MAX_BYTES, Backup, Source, VolumeInfo
 from vastskyd.model.errors import DamagedError, InvalidError
 from vastskyd.model.units import MIB, TIB
 
@@ -176,24 +176,30 @@ def test_later_format_is_refused():
 
 SMALL = plan(source(PIECE + 1000, [(PIECE, 1)]), 1, None)
 PATH = "pieces/0000/0000000004194304"
+BACKUP = Backup(
+    id=64 * "0", volume_id=VOLUME_ID, volume="data", label="b", number=1, size_bytes=PIECE + 1000,
+    data_bytes=1000, added_bytes=0, made_s=0, content="c",
+)  # fmt: skip
 
 
-def archive(*members):
+def archive(*members, manifest=SMALL, after=()):
+    encoded = msgspec.json.encode(manifest)
+    listed = [("volume.json", len(encoded), {})] if manifest else []
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w") as tar:
-        for name, size, attributes in members:
+        for name, size, attributes in (*members, *listed, *after):
             member = tarfile.TarInfo(name)
             member.size = size
             for key, value in attributes.items():
                 setattr(member, key, value)
-            tar.addfile(member, io.BytesIO(b"x" * size))
+            tar.addfile(member, io.BytesIO(encoded if name == "volume.json" else b"x" * size))
     return output.getvalue()
 
 
 def test_directories_and_extended_attributes_are_skipped():
     label = {"pax_headers": {"SCHILY.xattr.security.selinux": "fusefs_t"}}
     content = archive(("pieces/0000", 0, {"type": tarfile.DIRTYPE}), (PATH, 1000, label))
-    assert list(read_pieces(io.BytesIO(content).read, SMALL)) == [(PIECE, b"x" * 1000)]
+    assert list(read_pieces(io.BytesIO(content).read, BACKUP)) == [(PIECE, b"x" * 1000)]
 
 
 @pytest.mark.parametrize(
@@ -209,9 +215,15 @@ def test_directories_and_extended_attributes_are_skipped():
         archive((PATH, 1000, {}))[:1024],
         archive(("pieces", 0, {"type": tarfile.DIRTYPE}))[:512] * 3000 + archive((PATH, 1000, {})),
         b"x" * 512,
+        archive((PATH, 1000, {}), manifest=None),
+        archive((PATH, 1000, {}), manifest=replace(SMALL, number=2)),
+        archive((PATH, 1000, {}), after=[(PATH, 1000, {})]),
+        archive(("pieces/0000/0000000000000000", PIECE, {})),
+        archive((PATH, 1000, {}), ("pieces/0000/0000000008388608", 1000, {})),
     ],
-    ids=range(10),
+    ids=range(15),
 )
 def test_archive_that_differs_from_the_manifest_is_refused(content):
-    with pytest.raises(DamagedError):
-        list(read_pieces(io.BytesIO(content).read, SMALL))
+    with pytest.raises(DamagedError):  # noqa: PT012
+        for offset, data in read_pieces(io.BytesIO(content).read, BACKUP):
+            assert offset + len(data) <= BACKUP.size_bytes

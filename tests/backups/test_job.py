@@ -11,6 +11,7 @@ import pytest
 
 from tests.backups.volume import VOLUME_ID, Volume
 from vastskyd.backups import job
+from vastskyd.backups.restic import Repository
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, Work
 from vastskyd.model.ids import VolumeId
@@ -77,6 +78,26 @@ def test_backup_retention_verification_and_restore(volume: Volume) -> None:
     assert run(volume, Operation.DELETE, selector="data@t2").backups[0].label == "t2"
     assert run(volume, Operation.FIND, selector="data").error_code == "NotFound"
     assert run(volume, Operation.VERIFY, selector="other").error_code == "NotFound"
+
+
+def test_restore_opens_the_repository_twice(
+    volume: Volume, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each start of restic derives the key, and each dump loads the repository's index."""
+    back_up(volume, 1, b"x")
+    commands, start = [], Repository.start
+
+    def record(repository, command, *arguments, **options):
+        commands.append(command)
+        return start(repository, command, *arguments, **options)
+
+    monkeypatch.setattr(Repository, "start", record)
+    new = BackedUpVolume(id=VolumeId(24 * "b"), name="new", size_bytes=SIZE_BYTES)
+    (volume.directory / new.id).write_bytes(bytes(SIZE_BYTES))
+    assert not run(volume, Operation.RESTORE, selector=f"{volume.id}@t1", volume=new).error_code
+    assert commands == ["snapshots", "dump"]
+    gone = run(volume, Operation.RESTORE, selector=f"{volume.id}@t2", volume=new)
+    assert gone.error_code == "NotFound"
 
 
 def test_listing_is_paged_across_volumes(

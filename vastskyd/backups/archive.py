@@ -1,15 +1,23 @@
-"""Reads the pieces from the tar archive that `restic dump` writes.
+"""Reads a backup from the tar archive that `restic dump` writes: the pieces, then the manifest.
 
-Every member is compared with the manifest: the repository is untrusted, and if restic 0.18 cannot
-load a directory, it ends the archive early and still reports success (sendTrees in
-internal/dump/common.go).
+The two are compared: the repository is untrusted, and if restic 0.18 cannot load a directory, it
+ends the archive early and still reports success (sendTrees in internal/dump/common.go).
 """
 
+import re
 import tarfile
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from vastskyd.backups.pieces import PIECES_MAX, PIECES_PER_GROUP, Manifest
+from vastskyd.backups.pieces import (
+    MANIFEST_MAX_BYTES,
+    MANIFEST_NAME,
+    PIECES_MAX,
+    PIECES_PER_GROUP,
+    manifest_of,
+    piece_size,
+)
+from vastskyd.backups.values import Backup
 from vastskyd.model.errors import DamagedError
 from vastskyd.model.units import KIB
 
@@ -17,23 +25,34 @@ from vastskyd.model.units import KIB
 CHUNK_BYTES: Final = 256 * KIB
 _EXTENDED_HEADER_MAX_BYTES: Final = 64 * KIB
 _HEADERS_PER_PIECE_MAX: Final = 2 * (PIECES_MAX // PIECES_PER_GROUP + 2)
+_PIECE_PATH: Final = re.compile(r"pieces/[0-9]{4}/([0-9]{16})")
 
 Read = Callable[[int], bytes]
 
 
-def read_pieces(read: Read, manifest: Manifest) -> Iterator[tuple[int, bytes]]:
-    """Yields offsets and data in ascending order. `read` returns less only at the end."""
-    for index in manifest.indexes():
-        path, length = manifest.piece_path(index), manifest.length_bytes(index)
-        member = _next_file(read)
-        if member is None or (member.name, member.size) != (path, length):
-            raise _damaged(f"{path} is missing or has the wrong size")
-        begin = index * manifest.piece_bytes
-        for done in range(0, length, CHUNK_BYTES):
-            yield begin + done, _exactly(read, min(CHUNK_BYTES, length - done))
-        _exactly(read, -length % tarfile.BLOCKSIZE)
-    if _next_file(read) is not None:
-        raise _damaged("it has more pieces than it lists")
+def read_pieces(read: Read, backup: Backup) -> Iterator[tuple[int, bytes]]:
+    """Yields offsets within the volume and data, in ascending order. The data is valid only once
+    the iterator is exhausted. `read` returns less only at the end."""
+    piece_bytes, end = piece_size(backup.size_bytes), 0
+    indexes = []
+    while (member := _next_file(read)) is not None and member.name != MANIFEST_NAME:
+        found = _PIECE_PATH.fullmatch(member.name)
+        begin = int(found[1]) if found else -1
+        if not end <= begin < backup.size_bytes or begin % piece_bytes:
+            raise _damaged(f"{member.name!a} is not one of its pieces")
+        end = min(begin + piece_bytes, backup.size_bytes)
+        if member.size != end - begin:
+            raise _damaged(f"{member.name} has the wrong size")
+        for offset in range(begin, end, CHUNK_BYTES):
+            yield offset, _exactly(read, min(CHUNK_BYTES, end - offset))
+        _exactly(read, -member.size % tarfile.BLOCKSIZE)
+        indexes.append(begin // piece_bytes)
+    if member is None or not 0 <= member.size <= MANIFEST_MAX_BYTES:
+        raise _damaged(f"its {MANIFEST_NAME} is missing or too large")
+    manifest = manifest_of(backup, _exactly(read, member.size))
+    _exactly(read, -member.size % tarfile.BLOCKSIZE)
+    if indexes != list(manifest.indexes()) or _next_file(read) is not None:
+        raise _damaged(f"its pieces differ from those in {MANIFEST_NAME}")
 
 
 def _next_file(read: Read) -> tarfile.TarInfo | None:

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from vastskyd.backups.values import FORMAT, Name, Number, Ranges, Source, VolumeInfo
+from vastskyd.backups.values import FORMAT, Backup, Name, Number, Ranges, Source, VolumeInfo
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, InvalidError
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
@@ -55,9 +55,6 @@ class Manifest(Record):
     def piece_name(self, index: int) -> str:
         """Names have a fixed width, because restic orders them as text."""
         return f"{index * self.piece_bytes:016d}"
-
-    def piece_path(self, index: int) -> str:
-        return f"pieces/{group_name(index // PIECES_PER_GROUP)}/{self.piece_name(index)}"
 
 
 class _Versioned(Record):
@@ -129,6 +126,18 @@ def decode_manifest(encoded: bytes) -> Manifest:
         end = first + count
     if end > _count(size_bytes, manifest.piece_bytes):
         raise _damaged("a piece is beyond the end of the volume")
+    return manifest
+
+
+def manifest_of(backup: Backup, encoded: bytes) -> Manifest:
+    """Parses a backup's volume.json, which must agree with its tags."""
+    manifest = decode_manifest(encoded)
+    stated = (manifest.volume.id, manifest.volume.size_bytes, manifest.data_bytes())
+    if (*stated, manifest.content, manifest.number) != (
+        *(backup.volume_id, backup.size_bytes, backup.data_bytes),
+        *(backup.content, backup.number),
+    ):
+        raise _damaged(f"it does not match the tags of {backup.name}")
     return manifest
 
 

@@ -3,7 +3,7 @@
 import io
 import re
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -30,7 +30,7 @@ from vastskyd.backups.pieces import (
     MANIFEST_MAX_BYTES,
     MANIFEST_NAME,
     Manifest,
-    decode_manifest,
+    manifest_of,
     plan,
 )
 from vastskyd.backups.process import Limits
@@ -43,10 +43,10 @@ from vastskyd.backups.values import (
     Retention,
     Source,
     Time,
-    VolumeIdText,
     VolumeInfo,
 )
 from vastskyd.backups.view import View, open_view
+from vastskyd.backups.write_behind import Write, write_behind
 from vastskyd.model.backup_access import BackupAccess, check_access, target_kind
 from vastskyd.model.errors import (
     DECODE_ERRORS,
@@ -58,7 +58,7 @@ from vastskyd.model.errors import (
     NoSpaceError,
     NotFoundError,
 )
-from vastskyd.model.ids import snapshot_name
+from vastskyd.model.ids import is_volume_id, snapshot_name
 from vastskyd.model.record import Record
 
 _ZEROS: Final = bytes(CHUNK_BYTES)
@@ -132,7 +132,8 @@ class Target:
         """Returns the backup VOLUME@LABEL, or the newest of VOLUME, which is a name or an id.
         Raises ConflictError if that applies to several volumes."""
         volume, _, label = name.partition("@")
-        entries = self._entries()
+        by_id = [CatalogEntry(volume_id=volume, name=volume, number=1)]
+        entries = by_id if is_volume_id(volume) else self._entries()
         latest = {each.volume_id: each.name for each in entries}
         ids = sorted({each.volume_id for each in entries if volume in (each.name, each.volume_id)})
         if len(ids) > _NAMESAKES_MAX:
@@ -241,17 +242,15 @@ class Target:
             run.finish()
         return [each for each in self.backups(volume_id) if each.id[:8] in damaged]
 
-    def restore(
-        self, backup: Backup, write: Callable[[int, bytes], None], progress: Progress | None = None
-    ) -> None:
-        """Passes the backup's data to `write` with its offsets, in ascending order. Zeros are
-        skipped, so the destination must read as zeros beforehand."""
-        manifest = self._manifest(backup)
+    def restore(self, backup: Backup, write: Write, progress: Progress | None = None) -> None:
+        """Passes the backup's data to `write` with its offsets, in ascending order and in another
+        thread. Zeros are skipped, so the destination must read as zeros beforehand."""
         repository = self._repository(backup.volume_id)
         report = progress or _ignore_progress
 
         def dump(options: Sequence[str]) -> None:
-            with repository.start("dump", *options, backup.id, "/pieces") as run:
+            command = ("dump", *options, backup.id, "/")
+            with write_behind(write) as enqueue, repository.start(*command) as run:
                 reader = io.BufferedReader(run)
                 done_bytes = 0
 
@@ -261,9 +260,9 @@ class Target:
                         run.finish()  # restic's own error is the more precise one
                     return content
 
-                for offset, content in read_pieces(read, manifest):
+                for offset, content in read_pieces(read, backup):
                     if not _ZEROS.startswith(content):
-                        write(offset, content)
+                        enqueue(offset, content)
                     done_bytes += len(content)
                     report(done_bytes, backup.data_bytes)
                 run.finish()
@@ -283,10 +282,8 @@ class Target:
             self.restore(backup, write, progress)
 
     def _repository(self, volume_id: str) -> Repository:
-        try:
-            msgspec.convert(volume_id, VolumeIdText)
-        except msgspec.ValidationError:
-            raise InvalidError(f"{volume_id[:100]!r} is not a volume id") from None
+        if not is_volume_id(volume_id):
+            raise InvalidError(f"{volume_id[:100]!r} is not a volume id")
         return Repository(self._access, volume_id, self._limits, self._cache_dir)
 
     def _entries(self) -> list[CatalogEntry]:
@@ -319,17 +316,7 @@ class Target:
             f"/{MANIFEST_NAME}",
             limit_bytes=MANIFEST_MAX_BYTES,
         )
-        manifest = decode_manifest(encoded)
-        stated = (manifest.volume.id, manifest.volume.size_bytes, manifest.data_bytes())
-        if (*stated, manifest.content, manifest.number) != (
-            *(backup.volume_id, backup.size_bytes, backup.data_bytes),
-            *(backup.content, backup.number),
-        ):
-            raise DamagedError(
-                f"the {MANIFEST_NAME} of backup {backup.name} does not match its tags",
-                hint="use another backup",
-            )
-        return manifest
+        return manifest_of(backup, encoded)
 
     def _parent(self, source: Source, listing: Listing) -> tuple[str, Manifest | None]:
         """Returns restic's option for the backup of the source's base, and its manifest."""

@@ -45,6 +45,10 @@ def node_id(text: str) -> NodeId:
     return NodeId(text)
 
 
+def is_volume_id(text: str) -> bool:
+    return _VOLUME_ID.fullmatch(text) is not None
+
+
 def volume_name(text: str) -> str:
     """Returns the text as a volume's name, which is also its name in /dev/vastsky."""
     if text == BY_ID:
@@ -52,7 +56,7 @@ def volume_name(text: str) -> str:
             f"a volume cannot be named {text}: /dev/vastsky/{text} is reserved for the links by id",
             hint="choose another name",
         )
-    if _VOLUME_ID.fullmatch(text):
+    if is_volume_id(text):
         raise InvalidError(
             f"a volume cannot be named {text}: the name has the form of a volume id",
             hint="choose another name",
