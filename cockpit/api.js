@@ -170,6 +170,27 @@ export async function share(name) {
     return found;
 }
 
+/** `stores` is undefined if the cluster does not support them. */
+export async function objectStores(after = "") {
+    const [stores, next] = await queryIfNew("ListStores", compact({ limit: ROWS_PER_PAGE, after }));
+    return { stores, next };
+}
+
+export async function objectStore(name) {
+    const [[[found]]] = await query("ListStores", { store: name });
+    return found;
+}
+
+export async function objectStoreStatistics(name) {
+    const [parts] = await call(ROOT, "GetStoreStatistics", "s", [name]);
+    return parts;
+}
+
+export async function locateObject(name, bucket, key) {
+    const [versions] = await call(ROOT, "LocateObject", "sss", [name, bucket, key]);
+    return versions;
+}
+
 /** `targets` is undefined if the cluster does not support backups. */
 export async function backupTargets() {
     const [targets] = await queryIfNew("ListBackupTargets", { limit: ROWS_PER_PAGE });

@@ -55,7 +55,7 @@ export const code = text => h("code", null, text.split(" ").map((word, index) =>
     [index > 0 && " ", h("span", { class: "word" }, word)]));
 
 // Only fixed nouns are capitalised, because a message may begin with a user's name for something.
-const FIRST_NOUN = /^(node|host|volume|disk|snapshot|segment|share|backup|the|a|no) /;
+const FIRST_NOUN = /^(node|host|volume|disk|snapshot|segment|share|backup|object|set|the|a|no) /;
 
 /** A message of vastskyd, with `commands` set as code. The page calls a node a host. */
 export function message(text) {

@@ -57,6 +57,8 @@ const SERVICE_STATES = {
     unknown: [_("Unknown"), "unsure"],
 };
 
+const STORE_STATES = { ...SERVICE_STATES, degraded: HEALTHS.degraded, deleting: [_("Deleting"), "busy"] };
+
 const SMART_HEALTHS = { passed: [_("Passed"), "good"], failing: [_("Failing"), "bad"], unknown: [_("Unknown"), "unsure"] };
 
 const SEVERITIES = { info: [_("Info"), "plain"], warning: [_("Warning"), "warning"], error: [_("Error"), "bad"] };
@@ -73,6 +75,8 @@ export const diskState = disk => lookUp(DISK_STATES, disk.state);
 export const hostState = node => lookUp(HOST_STATES, node.maintenance ? "maintenance" : node.state);
 export const serviceState = service => lookUp(SERVICE_STATES, service.state);
 export const shareHealth = share => lookUp(HEALTHS, share.health);
+export const storeState = store => lookUp(STORE_STATES, store.state);
+export const storePartState = part => part.draining && part.state === "serving" ? DISK_STATES.draining : serviceState(part);
 export const smartHealth = smart => lookUp(SMART_HEALTHS, smart.health);
 export const severity = name => lookUp(SEVERITIES, name);
 
@@ -114,6 +118,8 @@ export const BACKUP_JOBS = {
 const JOBS = {
     ...BACKUP_JOBS,
     share: _("Configuring share $0"),
+    store: _("Configuring object store $0"),
+    drain: _("Draining $0"),
     enrol: _("Enrolling disk $0"),
     retire: _("Retiring disk $0"),
     create: _("Creating volume $0"),

@@ -9,6 +9,7 @@ import * as events from "./events_page.js";
 import { format, language } from "./format.js";
 import * as hosts from "./host_pages.js";
 import { dismiss, notifications } from "./notifications.js";
+import * as objects from "./object_pages.js";
 import * as overview from "./overview_page.js";
 import * as shares from "./share_pages.js";
 import { refresh, run, setLoader, store } from "./store.js";
@@ -28,6 +29,10 @@ const SECTIONS = new Map([
     ["shares", {
         title: _("Shares"),
         list: { load: shares.loadList, view: shares.viewList }, detail: { load: shares.loadOne, view: shares.viewOne },
+    }],
+    ["objects", {
+        title: _("Object stores"),
+        list: { load: objects.loadList, view: objects.viewList }, detail: { load: objects.loadOne, view: objects.viewOne },
     }],
     ["backups", {
         title: _("Backups"),

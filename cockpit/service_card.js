@@ -1,15 +1,18 @@
-// The card and dialogs for a volume that its host mounts: for services, or as a share.
+// The card and dialogs for a volume that its host mounts: for services, a share or an object store.
 
 import { badge, banner, button, card, message, properties } from "./components.js";
 import { openDialog, withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, repeatOption, splitList } from "./format.js";
 import { serviceState } from "./labels.js";
+import { storeLink } from "./object_pages.js";
 import { adopt } from "./share_dialogs.js";
 import { shareLink } from "./share_pages.js";
 import { volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
+
+const STORE_PART = /-(index|set-\d+)$/;
 
 /** The properties that all kinds of services have. */
 export const serviceProperties = ({ service }) => service ? [
@@ -30,15 +33,18 @@ export function serviceCard(volume) {
         return card(_("Mounted services"), { key: "service", actions },
             h("p", { class: "note" }, _("The volume's host can mount it, and run services that follow it on failover.")));
     }
-    const isShare = service.kind === "share";
-    const actions = !isShare && [
+    const [title, owner] = {
+        share: [_("Share"), shareLink(volume.name)],
+        store: [_("Object store"), storeLink(volume.name.replace(STORE_PART, ""))],
+    }[service.kind] ?? [_("Mounted services")];
+    const actions = !owner && [
         button(_("Settings"), () => configure(volume)),
         button(_("Stop services"), () => stop(volume), { kind: "danger" }),
     ];
-    return card(isShare ? _("Share") : _("Mounted services"), { key: "service", actions },
+    return card(title, { key: "service", actions },
         serviceProblem(volume),
         properties(
-            [_("Name"), isShare && shareLink(volume.name)],
+            [_("Name"), owner],
             ...serviceProperties(volume),
             [_("Floating IP address"), service.address],
             [_("Gateway"), service.gateway],

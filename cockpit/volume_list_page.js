@@ -25,6 +25,7 @@ export const VOLUME_COLUMNS = [
         cell: volume => [
             volumeLink(volume.name), volume.thin && note(" ", _("thin")), volume.initiators.length > 0 && note(" iSCSI"),
             volume.service?.kind === "share" && note(" ", _("share")),
+            volume.service?.kind === "store" && note(" ", _("object store")),
         ],
     },
     { title: _("Health"), sort: "health", cell: volume => badge(volumeHealth(volume)) },

@@ -58,6 +58,7 @@ class ScriptedCluster:
         self.jobs: tuple[Job, ...] = (fake_cluster.job(done_bytes=1, total_bytes=4),)
         self.events: tuple[Event, ...] = fake_cluster.EVENTS
         self.shares = (fake_cluster.SHARE,)
+        self.stores = (fake_cluster.STORE,)
         self.targets = (fake_backups.NAS,)
         self.backups: tuple[views.VolumeBackup, ...] = (fake_backups.FIRST, fake_backups.SECOND)
         self.view = fake_cluster.VIEW
@@ -111,6 +112,9 @@ class ScriptedCluster:
                 all=len(self.volumes), unwell=0, attached=len(self.volumes), detached=0
             ),
             requests.ListShares: lambda: views.ShareList(shares=self.shares),
+            requests.ListStores: lambda: views.StoreList(stores=self.stores),
+            requests.ShowStoreStatistics: lambda: fake_cluster.STORE_STATISTICS,
+            requests.LocateObject: lambda: fake_cluster.VERSIONS,
             requests.ListBackupTargets: lambda: views.BackupTargetList(targets=self.targets),
             ShowStatistics: self._next_sample,
             requests.ListJobs: lambda: views.JobList(jobs=self.jobs),

@@ -23,8 +23,8 @@ SHOWN = "<img src=x onerror=pwned=1>"
 ENUMS = {"state", "health", "kind", "severity", "condition", "attachment", "layout", "transport"}
 PAGES = ("", "volumes", "disks", "hosts", "events")
 DETAIL_PAGES = ("volumes/data", "disks/d1", "hosts/m1")
-SERVICE_PAGES = ("shares", "backups")
-SERVICE_DETAILS = ("shares/data", "backups/nas", "volumes/db")
+SERVICE_PAGES = ("shares", "objects", "backups")
+SERVICE_DETAILS = ("shares/data", "objects/media", "backups/nas", "volumes/db")
 
 
 def poisoned(value: object, name: str = "") -> object:
@@ -53,7 +53,7 @@ def test_hostile_text_is_escaped_and_does_not_overflow(
         cluster.volumes = (MOUNTED,)
         cluster.shares = (msgspec.structs.replace(cluster.shares[0], message="smbd has failed"),)
     lists = ("nodes", "disks", "volumes", "jobs", "events", "shares", "targets", "backups")
-    for name in ("status", "view", *lists):
+    for name in ("status", "view", "stores", *lists):
         setattr(cluster, name, poisoned(getattr(cluster, name)))
     shown = show(cluster)
     page = shown.go()
@@ -61,7 +61,7 @@ def test_hostile_text_is_escaped_and_does_not_overflow(
         page.resize(width)
         for place in (*pages, *details):
             if place in details:
-                page.click(place.partition("/")[0].title(), css="nav a")
+                page.find(f"nav a[href='#/{place.partition('/')[0]}']").click()
                 page.click(SHOWN, css="main th a")
                 page.find("main dl")
                 page.hides("Reading the backups")
@@ -143,7 +143,7 @@ def test_unsupported_options_and_methods_are_omitted(
     known |= {"ListEvents": ("after", "limit")}
     for name, options in known.items():
         monkeypatch.setitem(vars(MANAGER.method(name)), "option_names", options)
-    newer = ("CountVolumes", "Subscribe", "ListShares", "ListBackupTargets")
+    newer = ("CountVolumes", "Subscribe", "ListShares", "ListStores", "ListBackupTargets")
     method = Interface.method
     monkeypatch.setattr(
         Interface, "method", lambda self, name: None if name in newer else method(self, name)
@@ -158,7 +158,7 @@ def test_unsupported_options_and_methods_are_omitted(
     assert page.run("return document.querySelector('#match')") is None, "it cannot search"
     page.click("data")
     page.shows("Volume data")
-    for name in ("Shares", "Backups"):
+    for name in ("Shares", "Object stores", "Backups"):
         page.click(name, css="nav a")
         page.shows("Not available in this release")
 
@@ -412,7 +412,7 @@ def test_accessibility_rules(show: Show) -> None:
 
 
 @pytest.mark.long
-def test_accessibility_rules_of_shares_and_backups(show: Show) -> None:
+def test_accessibility_rules_of_shares_stores_and_backups(show: Show) -> None:
     cluster = ScriptedCluster()
     cluster.volumes = (MOUNTED,)
     page = show(cluster).go()
@@ -420,6 +420,8 @@ def test_accessibility_rules_of_shares_and_backups(show: Show) -> None:
         "shares": ("Create share",),
         "backups": ("Add target", "Add schedule", "Back up now"),
         "shares/data": ("Settings", "Add user", "Delete"),
+        "objects": ("Create object store",),
+        "objects/media": ("Add key", "Add set", "Weight", "Locate an object", "Change", "Delete"),
         "backups/nas": ("Restore", "Verify", "Change"),
         "volumes/db": ("Settings",),
     }

@@ -1,0 +1,126 @@
+// Dialogs for the access to an object store: its keys, its SpreadOSD API, and locating an object.
+
+import * as api from "./api.js";
+import { commaList, hostLink } from "./components.js";
+import { openDialog } from "./dialog.js";
+import { h } from "./dom.js";
+import { format, repeatOption, shellQuote, size, splitList, timestamp } from "./format.js";
+import { execute } from "./jobs.js";
+import { storeRequest } from "./object_dialogs.js";
+import { table } from "./table.js";
+
+const _ = cockpit.gettext;
+
+const BASE32 = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+const HEX = "0123456789abcdef";
+
+/** The alphabet's length must divide 256. */
+const randomText = (alphabet, length) =>
+    [...crypto.getRandomValues(new Uint8Array(length))].map(byte => alphabet[byte % alphabet.length]).join("");
+
+export const caFileName = store => `${store.name}-ca.pem`;
+
+/** The secret exists only in this dialog: vastskyd never returns it. */
+export function addKey(store) {
+    const id = `VS${randomText(BASE32, 18)}`;
+    const secret = randomText(HEX, 40);
+    const request = ({ name, read_only, buckets }) =>
+        storeRequest(store, "AddStoreKey", "sss", [name, id, secret], { read_only, buckets: splitList(buckets) });
+    openDialog({
+        title: format(_("Add an access key to object store $0"), store.name),
+        button: _("Add"),
+        values: { name: "", buckets: "", read_only: false },
+        fields: () => [
+            { name: "name", label: _("Name"), help: _("For example, the name of the key's user.") },
+            { name: "buckets", label: _("Buckets (optional)"), help: _("Separated by spaces. Leave it empty for all buckets.") },
+            { name: "read_only", label: _("Read only"), kind: "checkbox" },
+        ],
+        valid: ({ name }) => name,
+        request,
+        command: ({ name, read_only, buckets }) => [
+            "objects", "key", "add", store.name, name || "NAME", ...repeatOption("--bucket", splitList(buckets)),
+            ...(read_only ? ["--read-only"] : []),
+        ],
+        submit: async (values, key) => {
+            await execute(request(values), key, format(_("Added key $0"), values.name));
+            return [
+                h("p", null, _("The secret is shown only now. Download the CA certificate, and set up the AWS CLI or an SDK:")),
+                h("pre", null, [
+                    `export AWS_CA_BUNDLE=$PWD/${caFileName(store)}`,
+                    `export AWS_ENDPOINT_URL=${shellQuote(store.endpoint)}`,
+                    `export AWS_ACCESS_KEY_ID=${id}`,
+                    `export AWS_SECRET_ACCESS_KEY=${secret}`,
+                ].join("\n")),
+            ];
+        },
+    });
+}
+
+export const removeKey = (store, key) => openDialog({
+    title: format(_("Remove key $0"), key.name),
+    button: _("Remove"),
+    dangerous: true,
+    intro: () => h("p", null, _("Clients and presigned URLs that use the key stop working. Their objects are kept.")),
+    request: () => storeRequest(store, "RemoveStoreKey", "s", [key.key_id]),
+    command: () => ["objects", "key", "remove", store.name, key.name],
+    success: () => format(_("Removed key $0"), key.name),
+});
+
+export function configureSpread(store) {
+    const { bucket = "", networks = [], read_only = false, at_time = 0, at_name = "" } = store.spread ?? {};
+    openDialog({
+        title: format(_("SpreadOSD API of object store $0"), store.name),
+        button: _("Save"),
+        values: { bucket, networks: networks.join(" "), read_only },
+        intro: () => h("p", null, _("The API has no authentication or encryption. Saving restarts the gateways.")),
+        fields: () => [
+            { name: "bucket", label: _("Bucket") },
+            { name: "networks", label: _("Client networks"), help: _("Separated by spaces, such as 192.0.2.0/24.") },
+            { name: "read_only", label: _("Read only"), kind: "checkbox" },
+        ],
+        valid: values => values.bucket.trim() && splitList(values.networks).length > 0,
+        request: values => storeRequest(store, "SetStoreSpread", "", [], api.compact({
+            bucket: values.bucket.trim(), networks: splitList(values.networks), read_only: values.read_only, at_time, at_name,
+        })),
+        command: values => [
+            "objects", "spread", store.name, "--bucket", values.bucket.trim() || "BUCKET",
+            repeatOption("--allow", values.networks.trim() ? splitList(values.networks) : ["NETWORK"]),
+            values.read_only && "--read-only", at_time && ["--at-time", String(at_time / 1e6)], at_name && ["--at-name", at_name],
+        ].filter(Boolean).flat(),
+        success: () => format(_("Saved the settings of object store $0"), store.name),
+    });
+}
+
+export const stopSpread = store => openDialog({
+    title: _("Turn off the SpreadOSD API"),
+    button: _("Turn off"),
+    dangerous: true,
+    intro: () => h("p", null, _("The gateways restart. The bucket stays accessible through S3.")),
+    request: () => storeRequest(store, "SetStoreSpread"),
+    command: () => ["objects", "spread", store.name, "--off"],
+    success: () => format(_("Saved the settings of object store $0"), store.name),
+});
+
+const VERSION_COLUMNS = [
+    { title: _("Version"), cell: ({ version }) => [timestamp(version.time), version.name && ` (${version.name})`] },
+    { title: _("Size"), numeric: true, cell: ({ version }) => size(version.size_bytes) },
+    { title: _("Set"), cell: ({ place }) => place.set_id === 0 ? _("Index") : String(place.set_id) },
+    { title: _("Host"), cell: ({ place }) => place.head && hostLink(place.head) },
+    { title: _("Copies"), cell: ({ place }) => commaList(place.hosts.map(hostLink)) },
+];
+
+export const locate = store => openDialog({
+    title: _("Locate an object"),
+    button: _("Locate"),
+    values: { bucket: "", key: "" },
+    fields: () => [{ name: "bucket", label: _("Bucket") }, { name: "key", label: _("Object key") }],
+    valid: ({ bucket, key }) => bucket.trim() && key,
+    command: ({ bucket, key }) => ["objects", "locate", store.name, `${bucket.trim() || "BUCKET"}/${key || "KEY"}`],
+    submit: async ({ bucket, key }) => {
+        const versions = await api.locateObject(store.name, bucket.trim(), key);
+        return table({
+            label: _("Versions"), columns: VERSION_COLUMNS, key: ({ version, place }) => `${version.version_id} ${place.set_id}`,
+            rows: versions.flatMap(version => version.places.map(place => ({ version, place }))),
+        });
+    },
+});

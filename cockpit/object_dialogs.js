@@ -1,0 +1,150 @@
+// Dialogs that create or change an object store and its sets.
+
+import * as api from "./api.js";
+import { ROOT } from "./dbus.js";
+import { openDialog } from "./dialog.js";
+import { h } from "./dom.js";
+import { format, parseSize, repeatOption, splitList } from "./format.js";
+import { dryRun } from "./jobs.js";
+import { automaticHeadField } from "./share_dialogs.js";
+import { NAME, copiesField, listHeads, nameError, sizeArgument, sizeField, thinField } from "./volume_dialogs.js";
+
+const _ = cockpit.gettext;
+
+const WEIGHT = /^\d{1,7}$/;
+const DEFAULT_WEIGHT = "10";
+
+/** polkit rules see the store as the request names it, so this uses the name, not the id. */
+export const storeRequest = (store, member, signature = "", values = [], options = {}) =>
+    ({ object: ROOT, member, signature: `s${signature}`, values: [store.name, ...values], options });
+
+const endpointFields = () => [
+    {
+        name: "address", label: _("Floating IP address"),
+        help: _("An unused address that clients connect to, with its prefix length, such as 192.0.2.10/24."),
+    },
+    {
+        name: "dns_names", label: _("DNS names (optional)"),
+        help: _("Names of that address for the TLS certificate, separated by spaces."),
+    },
+];
+
+const weightField = weight => ({
+    name: "weight", label: _("Weight"), error: weight && !WEIGHT.test(weight) && _("Enter a number."),
+    help: _("The set's share of new files. A set with weight 0 gets none."),
+});
+
+const NEW_SET = { size: "", head: "", copies: "2", thin: false };
+const placementFields = heads => [automaticHeadField(heads), copiesField(), thinField()];
+const placementOptions = ({ head, copies, thin }) => api.compact({ head, copies: Number(copies), thin });
+const placementArguments = ({ head, copies, thin }) =>
+    [head && ["--head", head], copies !== "2" && ["--copies", copies], thin && "--thin"].filter(Boolean).flat();
+
+export async function create() {
+    const heads = await listHeads();
+    openDialog({
+        title: _("Create an object store"),
+        button: _("Create"),
+        values: { name: "", address: "", dns_names: "", ...NEW_SET },
+        intro: () => h("p", null, _("Creates volumes for an index and for a first set, and serves S3 over HTTPS.")),
+        fields: ({ name, size }) => [
+            { name: "name", label: _("Name"), error: nameError(name) },
+            sizeField(size), ...endpointFields(), ...placementFields(heads),
+        ],
+        valid: ({ name, size, address }) => NAME.test(name) && parseSize(size) > 0 && address.trim(),
+        request: values => storeRequest(values, "CreateStore", "ts", [parseSize(values.size), values.address.trim()],
+            { dns_names: splitList(values.dns_names), ...placementOptions(values) }),
+        command: values => [
+            "objects", "create", values.name || "NAME", sizeArgument(values.size),
+            "--address", values.address.trim() || "ADDRESS", ...repeatOption("--dns-name", splitList(values.dns_names)),
+            ...placementArguments(values), "--no-key",
+        ],
+        success: ({ name }) => format(_("Created object store $0"), name),
+        goTo: ({ name }) => ["objects", name],
+    });
+}
+
+/** Sends only what the user has changed, so that it does not undo another administrator's change. */
+export function configure(store) {
+    const changes = values => ({
+        address: values.address.trim() === store.address ? null : values.address.trim(),
+        dns_names: String(splitList(values.dns_names)) === String(store.dns_names) ? null : splitList(values.dns_names),
+    });
+    openDialog({
+        title: format(_("Settings of object store $0"), store.name),
+        button: _("Save"),
+        values: { address: store.address, dns_names: store.dns_names.join(" ") },
+        intro: () => h("p", null, _("The gateways restart. Clients keep their access keys and the CA certificate.")),
+        fields: endpointFields,
+        valid: values => values.address.trim() && Object.values(changes(values)).some(Boolean),
+        request: values => storeRequest(store, "SetStore", "", [], changes(values)),
+        command: values => {
+            const { address, dns_names } = changes(values);
+            return [
+                "objects", "change", store.name, ...(address ? ["--address", address] : []),
+                ...(dns_names?.length === 0 ? ["--no-dns-names"] : repeatOption("--dns-name", dns_names ?? [])),
+            ];
+        },
+        success: () => format(_("Saved the settings of object store $0"), store.name),
+    });
+}
+
+export function remove(store) {
+    const request = () => storeRequest(store, "DeleteStore");
+    openDialog({
+        title: format(_("Delete object store $0"), store.name),
+        button: _("Delete"),
+        dangerous: true,
+        values: { confirmation: "" },
+        intro: () => h("p", null, _("All objects, access keys, volumes and snapshots of the store are deleted permanently.")),
+        fields: () => [{ name: "confirmation", label: format(_("Type $0 to confirm"), store.name) }],
+        valid: ({ confirmation }) => confirmation === store.name,
+        request,
+        check: () => dryRun(request()),
+        command: () => ["objects", "delete", store.name],
+        success: () => format(_("Deleted object store $0"), store.name),
+        goTo: () => ["objects"],
+    });
+}
+
+export async function addSet(store) {
+    const heads = await listHeads();
+    openDialog({
+        title: format(_("Add a set to object store $0"), store.name),
+        button: _("Add"),
+        values: { weight: DEFAULT_WEIGHT, ...NEW_SET },
+        intro: () => h("p", null, _("The set is a new volume. Existing files are not moved to it.")),
+        fields: ({ size, weight }) => [sizeField(size), weightField(weight), ...placementFields(heads)],
+        valid: ({ size, weight }) => parseSize(size) > 0 && WEIGHT.test(weight),
+        request: values => storeRequest(store, "AddStoreSet", "t", [parseSize(values.size)],
+            { weight: Number(values.weight), ...placementOptions(values) }),
+        command: values => [
+            "objects", "set", "add", store.name, sizeArgument(values.size),
+            ...(values.weight === DEFAULT_WEIGHT ? [] : ["--weight", values.weight || "WEIGHT"]), ...placementArguments(values),
+        ],
+        success: () => format(_("Added a set to object store $0"), store.name),
+    });
+}
+
+export const setWeight = (store, set) => openDialog({
+    title: format(_("Change the weight of set $0"), set.id),
+    button: _("Save"),
+    values: { weight: String(set.weight) },
+    intro: () => set.draining && h("p", null, _("This also stops the removal of the set.")),
+    fields: ({ weight }) => [weightField(weight)],
+    valid: ({ weight }) => WEIGHT.test(weight),
+    request: ({ weight }) => storeRequest(store, "SetStoreWeight", "xx", [set.id, Number(weight)]),
+    command: ({ weight }) => ["objects", "set", "weight", store.name, String(set.id), weight || "WEIGHT"],
+    success: () => format(_("Changed the weight of set $0"), set.id),
+});
+
+export const removeSet = (store, set) => openDialog({
+    title: format(_("Remove set $0"), set.id),
+    button: _("Remove"),
+    dangerous: true,
+    intro: () => h("p", null, format(
+        _("Moves the set's files to the other sets, and then deletes volume $0. All objects stay accessible."), set.volume)),
+    request: () => storeRequest(store, "RemoveStoreSet", "x", [set.id]),
+    command: () => ["objects", "set", "remove", store.name, String(set.id)],
+    success: () => format(_("Removed set $0"), set.id),
+});
