@@ -14,6 +14,7 @@ from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.volume_settings import settings_of
 from vastskyd.model.nt_hash import nt_hash
+from vastskyd.model.ondisk import disk_metadata_codec
 from vastskyd.model.units import MIB, TIB
 
 RECORDED_S = 3.0
@@ -99,6 +100,84 @@ def test_a_password_that_one_disk_has_missed(leg: int, returns: bool) -> None:
         assert user.nt_hash == nt_hash("new")
 
     simulate(body, lambda: SimCluster(3))
+
+
+async def recover_from_an_outdated_disk(cluster: SimCluster, *, detached: bool) -> tuple[str, str]:
+    """The disk has missed a removal and a new password. Returns the notes and the missing host."""
+    await cluster.do(new_share(head="h2", size_bytes=8 * MIB, nfs=()))
+    for name in ("alice", "bob", "carol"):
+        await cluster.do(add_user(name))
+    if detached:
+        await cluster.detach("docs")
+    await asyncio.sleep(RECORDED_S)
+    outdated, current = (leg.node for leg in (await cluster.volume("docs")).segments[0].legs)
+    cluster.world.kill_daemon(outdated, down_s=3600)
+    await cluster.do(requests.RemoveShareUser(volume="docs", user="bob"))
+    await cluster.do(requests.SetSharePassword(volume="docs", user="alice", password="new"))
+    await asyncio.sleep(RECORDED_S)
+    cluster.world.kill_daemon(current, down_s=3600)
+    await lose(cluster)
+    cluster.world.start_again(outdated)
+    return " ".join((await recover(cluster, without=(current,))).notes), current
+
+
+def test_users_that_the_head_no_longer_has_are_not_revived() -> None:
+    async def body(cluster: SimCluster) -> None:
+        notes, _ = await recover_from_an_outdated_disk(cluster, detached=False)
+        assert "alice (uid" in notes
+        assert "bob (uid" in notes
+        await asyncio.sleep(10)
+        share = served(cluster, "h2").serving.share
+        assert (share.smb, [user.name for user in share.users]) == (True, ["carol"])
+
+    simulate(body, lambda: SimCluster(3))
+
+
+@pytest.mark.parametrize("returns", long_except([False, True], False))
+def test_smb_is_off_if_a_missing_disk_may_have_newer_users(returns: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        notes, missing = await recover_from_an_outdated_disk(cluster, detached=True)
+        assert "vastskyctl share set docs --smb" in notes
+        assert not cluster.state_of("docs").serving.share.smb
+        await asyncio.sleep(RECORDED_S)
+        if returns:
+            cluster.world.start_again(missing)
+            await asyncio.sleep(10)
+            await cluster.ask(requests.BeginRecovery())
+            await recover(cluster)
+        else:
+            await cluster.do(requests.RemoveShareUser(volume="docs", user="bob"))
+            await cluster.do(requests.SetShare(volume="docs", smb=True))
+        share = cluster.state_of("docs").serving.share
+        assert (share.smb, [user.name for user in share.users]) == (True, ["alice", "carol"])
+        assert (share.users[0].nt_hash == nt_hash("new")) == returns
+
+    simulate(body, lambda: SimCluster(3))
+
+
+@pytest.mark.long
+def test_smb_is_off_if_only_an_older_backup_has_the_users(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The disks omit settings that do not fit."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share(size_bytes=8 * MIB))
+        await cluster.do(add_user())
+        await cluster.detach("docs")
+        store = cluster.world.stores[cluster.manager]
+        backup = store.load()
+        await cluster.do(requests.RemoveShareUser(volume="docs", user="alice"))
+        for number in range(40):
+            await cluster.do(add_user(f"user{number}"))
+        await asyncio.sleep(RECORDED_S)
+        await lose(cluster)
+        await reboot_all(cluster)
+        store.restored = backup
+        await cluster.until("the manager is in recovery mode", 60, lambda: says_so(cluster))
+        await recover(cluster)
+        assert not cluster.state_of("docs").serving.share.smb
+
+    monkeypatch.setattr(disk_metadata_codec, "BODY_MAX_BYTES", 2500)
+    simulate(body, lambda: SimCluster(4))
 
 
 def test_the_disks_outrank_an_older_backup() -> None:

@@ -259,7 +259,11 @@ class HeadRole:
 
     async def introduce(self, inventory: HostInventory) -> HostInventory:
         """Returns the inventory with the volumes that this head runs."""
-        return msgspec.structs.replace(inventory, stacks=stacks_in(await observe(self._kernel)))
+        stacks = tuple(
+            msgspec.structs.replace(each, share=self._server.share(each.volume))
+            for each in stacks_in(await observe(self._kernel))
+        )
+        return msgspec.structs.replace(inventory, stacks=stacks)
 
     async def list_changes(self, view: VolumeView, request: ListChanges) -> ChangeList:
         """Lists the changes of a volume attached here.

@@ -11,6 +11,7 @@ from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.head.planning.serving import ServiceGoal, service_goal, waits_for_a_leg
 from vastskyd.head.volume_services import VolumeServices, retry_delay_s
+from vastskyd.model.cluster.serving import Share
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import (
@@ -212,6 +213,13 @@ class VolumeServer:
         if (missing, networks) != (self.missing_packages, self.networks):
             self.missing_packages, self.networks = missing, networks
             self._changed()
+
+    def share(self, volume: VolumeId) -> Share | None:
+        """Returns the settings that the volume's file servers were given, if it has any."""
+        services = self._services.get(volume)
+        present = None if services is None else services.present
+        share = None if present is None else present.serving.share
+        return share if share is not None and share.protocols else None
 
     def with_report(self, spec: VolumeSpec, status: VolumeStatus) -> VolumeStatus:
         """Returns the status with the report of the volume's services, if it has any."""

@@ -80,6 +80,10 @@ class VolumeServices:
         return self._task is not None and self._task.done()
 
     @property
+    def present(self) -> ServedVolume | None:
+        return self._present
+
+    @property
     def problem(self) -> str:
         failure = self._poll_problem if self._error is None else self._error.message
         return (failure or self._status.problem or self._goal.refusal)[:TEXT_LENGTH_MAX]

@@ -8,18 +8,74 @@ from vastskyd.manager.rebuild.inventory_index import LocatedExtent
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.shares import is_share
 from vastskyd.model.cluster.records import Volume, VolumeState
+from vastskyd.model.cluster.serving import Share
 from vastskyd.model.cluster.volume_settings import VolumeSettings, settings_of
+
+_Checked = tuple[Share, tuple[str, ...]]
+"""A share's settings, and notes for the user."""
 
 
 def with_settings(
-    volume: Volume, before: Volume | None, found: tuple[LocatedExtent, ...]
-) -> Volume:
-    """Returns the volume with the newest settings. `before` is its record in an earlier database,
-    which may come from an old backup."""
+    volume: Volume,
+    before: Volume | None,
+    found: tuple[LocatedExtent, ...],
+    running: Share | None,
+    *,
+    has_missing_disk: bool,
+) -> tuple[Volume, tuple[str, ...]]:
+    """Returns the volume with the newest settings, and notes for the user. `before` is its record
+    in an earlier database, which may come from an old backup. `running` is the share that its head
+    serves. `has_missing_disk` refers to segment 0."""
     copies = [] if before is None else [(before.segments[0].revision, settings_of(before))]
     copies += [(f.record.set_revision, f.record.settings) for f in found if f.record.settings]
-    _, newest = max(copies, key=lambda copy: copy[0], default=(0, VolumeSettings()))
-    return msgspec.structs.replace(volume, **msgspec.structs.asdict(newest))
+    revision, newest = max(copies, key=lambda copy: copy[0], default=(0, VolumeSettings()))
+    volume = msgspec.structs.replace(volume, **msgspec.structs.asdict(newest))
+    serving = volume.serving
+    if serving is None or serving.share is None:
+        return volume, ()
+    # A disk omits settings that do not fit, and so does a host of an older release.
+    was_omitted = any(f.record.set_revision > revision for f in found if f.record.segment == 0)
+    if running is not None:
+        share, notes = _confirmed_by_head(volume.name, serving.share, running)
+    elif has_missing_disk or was_omitted:
+        share, notes = _unconfirmed(volume.name, serving.share)
+    else:
+        return volume, ()
+    serving = msgspec.structs.replace(serving, share=share)
+    return msgspec.structs.replace(volume, serving=serving), notes
+
+
+def _confirmed_by_head(name: str, found: Share, running: Share) -> _Checked:
+    """Either the disks or the head may have missed a change, so SMB access needs both."""
+    if found == running:
+        return found, ()
+    users = tuple(user for user in found.users if user in running.users)
+    notes = [
+        f"the disks and the head of share {name} have different settings; check them with"
+        f" `vastskyctl share show {name}`"
+    ]
+    if dropped := {*found.users, *running.users}.difference(users):
+        listed = sorted({f"{user.name} (uid {user.uid})" for user in dropped})
+        notes.append(
+            f"share {name} has lost the users on which they disagree: {', '.join(listed)}; add"
+            f" those that are needed with `vastskyctl share user add {name}`"
+        )
+    return msgspec.structs.replace(found, smb=found.smb and running.smb, users=users), (*notes,)
+
+
+def _unconfirmed(name: str, found: Share) -> _Checked:
+    """A user may have been removed since, or a password changed because it had leaked."""
+    note = (
+        f"the settings of share {name} may be outdated; check them with"
+        f" `vastskyctl share show {name}`"
+    )
+    if not (found.smb and found.users):
+        return found, (note,)
+    off = (
+        f"SMB is turned off for share {name}: repeat any recent removal of a user or change of a"
+        f" password, then run `vastskyctl share set {name} --smb`"
+    )
+    return msgspec.structs.replace(found, smb=False), (note, off)
 
 
 def settle_services(records: Transaction) -> Iterator[str]:

@@ -153,10 +153,24 @@ class _Rebuilding:
             pool=_pool(found, segments),
             sector_bytes=newest.sector_bytes,
         )
-        self._transaction.put(with_settings(rebuilt, before, found))
+        self._put_with_settings(rebuilt, found, stack)
         for segment in segments:
             if not segment.legs:
                 self._missing.append(f"volume {name}: no leg of segment {segment.index}")
+
+    def _put_with_settings(
+        self, volume: Volume, found: tuple[LocatedExtent, ...], stack: StackInventory | None
+    ) -> None:
+        legs = volume.segments[0].legs
+        volume, notes = with_settings(
+            volume,
+            self._source.before.volumes.get(volume.id),
+            found,
+            None if stack is None else stack.share,
+            has_missing_disk=not legs or any(self._is_unseen(leg.extent) for leg in legs),
+        )
+        self._notes += notes
+        self._transaction.put(volume)
 
     def _without_unready(
         self, segments: tuple[Segment, ...], found: tuple[LocatedExtent, ...]

@@ -9,6 +9,7 @@ from typing import ClassVar
 import msgspec
 
 from vastskyd.model.cluster.records import Encryption, Role, Transport
+from vastskyd.model.cluster.serving import Share
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.record import SparseRecord
@@ -63,10 +64,14 @@ class SegmentInventory(SparseRecord):
 class StackInventory(SparseRecord):
     """A volume's device stack on a head. `exposed`: the top device exists and is writable."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"share": 2}
+
     volume: VolumeId
     epoch: int
     exposed: bool
     segments: tuple[SegmentInventory, ...] = ()
+    share: Share | None = None
+    """The settings with which the head serves the volume as a share."""
 
 
 class HostInventory(SparseRecord):
