@@ -417,6 +417,31 @@ def test_heads_outside_the_network_are_refused_and_not_chosen() -> None:
     simulate(body, lambda: SimCluster(1))
 
 
+def test_a_share_moves_only_to_a_head_in_its_network() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share(head="h2", standby=("h1",)))
+        standby = cluster.world.hosts["h1"].kernel
+        standby.networks = ("198.51.100.0/24",)
+        await asyncio.sleep(15)
+        await cluster.detach("docs")
+        with pytest.raises(ConflictError, match="h1 has no interface"):
+            await cluster.attach("docs", "h1")
+        await cluster.attach("docs", "h2")
+        for request in (
+            requests.SetStandby(volume="docs", heads=("h1",)),
+            requests.FailoverVolume(volume="docs", head="h1"),
+        ):
+            with pytest.raises(ConflictError, match="h1 has no interface"):
+                await cluster.ask(request)
+        cluster.world.power_cut("h2")
+        await asyncio.sleep(30)
+        assert cluster.state_of("docs").attachment.head == "h2"
+        standby.networks = ("192.0.2.0/24",)
+        await cluster.until("it fails over", 60, lambda: served(cluster, "h1"))
+
+    simulate(body, lambda: SimCluster(1))
+
+
 def test_settings_that_a_disk_cannot_store_are_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
     async def problems(cluster: SimCluster) -> str:
         await asyncio.sleep(10)

@@ -22,7 +22,6 @@ def check_service_heads(context: PlanningContext, volume: Volume) -> None:
         return
     for head in _online_heads(context, volume):
         check_service_head(context, head, volume)
-    check_networks(context, volume)
     _check_release(context, context.records.the_cluster().managers)
 
 
@@ -50,19 +49,23 @@ def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -
             hint=f"on {head}, add it to `units` under [serve] in /etc/vastsky/vastskyd.toml, and"
             " run `systemctl reload vastskyd`",
         )
+    _check_network(context, head, volume)
 
 
 def check_networks(context: PlanningContext, volume: Volume) -> None:
-    """Raises ConflictError if one of the volume's heads has no interface for its address. That is
-    no condition for attaching it, because an interface can be missing for a moment."""
+    """Raises ConflictError if one of the volume's heads has no interface for its address."""
     for head in _online_heads(context, volume):
-        status, serving = context.node_status[head], volume.serving
-        if serving is not None and status.lacks_network(serving):
-            raise ConflictError(
-                f"{head} has no interface in {serving.network}, the network of {serving.address}",
-                hint="choose other heads, or an address and prefix length in one of its networks:"
-                f" {', '.join(status.networks[:_NETWORKS_SHOWN])}",
-            )
+        _check_network(context, head, volume)
+
+
+def _check_network(context: PlanningContext, head: NodeId, volume: Volume) -> None:
+    status, serving = context.node_status[head], volume.serving
+    if serving is not None and status.lacks_network(serving):
+        raise ConflictError(
+            f"{head} has no interface in {serving.network}, the network of {serving.address}",
+            hint="choose other heads, or an address and prefix length in one of its networks:"
+            f" {', '.join(status.networks[:_NETWORKS_SHOWN])}",
+        )
 
 
 def check_service_managers(context: PlanningContext, managers: Iterable[NodeId]) -> None:

@@ -89,7 +89,6 @@ def _spare(
         for node in ranked
         if node is not head
         and context.node_status[node.id].can_serve(volume)
-        and not context.node_status[node.id].lacks_network(volume.serving)
         and (_is_in_network(context, node, volume) or not _is_in_network(context, head, volume))
     )
     return tuple(suitable)[:_CHOSEN_STANDBYS]
@@ -97,8 +96,7 @@ def _spare(
 
 def _is_ready(context: PlanningContext, node: Node, volume: Volume) -> bool:
     status = context.node_status[node.id]
-    is_able = status.can_serve(volume) and not status.lacks_network(volume.serving)
-    return status.online and node.maintenance is None and is_able
+    return status.online and node.maintenance is None and status.can_serve(volume)
 
 
 def _is_in_network(context: PlanningContext, node: Node, volume: Volume) -> bool:

@@ -191,7 +191,7 @@ def failover_volume(context: PlanningContext, request: FailoverVolume) -> Job:
     if target is None:
         known = ", ".join(volume.standby) or "none are set"
         raise ConflictError(
-            f"volume {volume.name} has no standby head that is online ({known})",
+            f"volume {volume.name} has no standby head that is online and can serve it ({known})",
             hint=f"name a head: `vastskyctl volume failover {volume.name} HEAD`",
         )
     if target == attachment.head and attachment.state is not AttachmentState.UNFENCED:

@@ -99,7 +99,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
         serving = volume.serving
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
             return False
-        return self.can_use(volume) and self.can_mount(volume)
+        return self.can_use(volume) and self.can_mount(volume) and not self.lacks_network(serving)
 
     def can_mount(self, volume: Volume) -> bool:
         """Returns False if the volume is served as a mount, which the node's release cannot do."""
