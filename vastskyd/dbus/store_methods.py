@@ -25,6 +25,15 @@ MANAGER_METHODS = (
         raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError, UnreachableError),
     ),
     Method(
+        "AdoptStore", requests.AdoptStore,
+        "Starts an object store on restored or cloned volumes, with a new CA and without access"
+        " keys. The job completes when S3 answers.",
+        Action.MANAGE_OBJECT_STORES, arguments=("name", "sets", "address"),
+        raises=(
+            BusyError, ConflictError, ExistsError, NoSpaceError, NotFoundError, UnreachableError,
+        ),
+    ),
+    Method(
         "SetStore", requests.SetStore,
         "Changes an object store. The job completes when its gateways have applied the change.",
         Action.MANAGE_OBJECT_STORES,

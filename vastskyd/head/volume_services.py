@@ -7,7 +7,8 @@ from contextlib import suppress
 
 import msgspec
 
-from vastskyd.head.planning.serving import ServiceGoal, claims, needs_stop
+from vastskyd.head.planning.serving import ServiceGoal, claims, is_draining, needs_stop
+from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.reported_state import ServiceReport
@@ -100,29 +101,40 @@ class VolumeServices:
 
     def report(self) -> ServiceReport:
         is_current = self._applied_digest == self._goal.settings
+        served = self._goal.served
+        is_configured = bool(self._goal.objects) and self._applied == served
+        gateway = self._status.gateway if is_configured and is_draining(served) else None
+        drain = gateway or GatewayReport()
         return ServiceReport(
             mounted=self._status.mounted,
             ready=self._status.ready and is_current,
             settings=self._goal.settings,
             withdrawn=self._withdrawn,
             clients=self._clients,
+            objects=self._goal.objects,
+            configured=is_configured,
+            undrained_bytes=drain.stored_bytes,
+            drained=drain.drained,
+            drain_problem=drain.drain_problem[:TEXT_LENGTH_MAX],
             problem=self.problem,
         )
 
     def set_goal(self, goal: ServiceGoal) -> None:
         """A goal that takes the volume from its clients cancels the work in progress, which may be
-        waiting for I/O, and which must not start a step after the head was fenced."""
+        waiting for I/O, and which must not start a step after the head was fenced. So does a
+        gateway's new configuration, because the gateway may be waiting for a former head."""
         old, self._goal = self._goal, goal
         if goal == old and self._task is not None:
             return
         if goal.served is not None:
             self.is_mount = goal.served.serving.mount is not None
-        if goal.settings != old.settings:  # the problems were those of other settings
+        is_rerouted = bool(goal.objects and old.objects) and goal.objects != old.objects
+        if is_rerouted or goal.settings != old.settings:  # the problems were of other settings
             self._error, self._status = None, msgspec.structs.replace(self._status, problem="")
         self._failures, self._retry_s = 0, 0.0
         self._wakeup.set()
         ends = old.served is not None and goal.served is None
-        if self._task is None or ends or (goal.withdrawn and not old.withdrawn):
+        if self._task is None or ends or is_rerouted or (goal.withdrawn and not old.withdrawn):
             if self._task is not None:
                 self._task.cancel()
             self._task = asyncio.create_task(self._run(self._task), name=f"serve {self._volume}")

@@ -40,6 +40,7 @@ from vastskyd.manager.state.free_spaces import FreeSpaces
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses, SharedStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.statistics import show_statistics
+from vastskyd.manager.store_queries import query_store
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.statistics import ShowStatistics
@@ -53,6 +54,7 @@ from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
 from vastskyd.model.revisions import first_revision
 from vastskyd.model.state.desired_state import NodeDesiredState
+from vastskyd.peers.store_ca import certify
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.store import Store
@@ -338,6 +340,7 @@ class Manager:
             wall_s=self._clock.now_s(),
             monotonic_s=self._clock.monotonic_s(),
             new_token=self._clock.new_token,
+            certify=certify,
             job_timers=self._job_timers,
             condition_timers=self._condition_timers,
             answered=self._probes.answered,
@@ -497,6 +500,8 @@ class Manager:
                 return await self._watch_revision(request)
             case requests.ListBackups():
                 return await list_backups(self._context, self._peers, request)
+            case requests.LocateObject() | requests.ShowStoreStatistics():
+                return await query_store(self._context(), self._peers, request)
             case ShowStatistics():
                 return await show_statistics(self._state, self._peers, request)
         raise InvalidError(f"the manager does not handle {peer_requests.method_of(type(request))}")

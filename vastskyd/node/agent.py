@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from vastskyd import __version__
+from vastskyd.head.gateways import query_gateway
 from vastskyd.head.statistics import read_statistics
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import ManagerHost
@@ -145,6 +146,11 @@ class NodeAgent:
             case peer_requests.ReadStatistics(volume=volume):
                 head = HeadDesiredState() if self._desired is None else self._desired.head
                 return await read_statistics(self._node, head, volume, self._kernel, self._clock)
+            case peer_requests.ReadGateway() | peer_requests.FindVersions() if (
+                peer in self._managers.hosts
+            ):
+                head = HeadDesiredState() if self._desired is None else self._desired.head
+                return await query_gateway(head, request, self._kernel.volume_target, self._clock)
             case peer_requests.Probe():
                 reached = await self._peers.probe(request.node, request.addresses, request.port)
                 return peer_requests.ProbeResult(reached=reached)

@@ -82,7 +82,7 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
     @staticmethod
     def create(cluster: ClusterId, now_s: float) -> "CertificateAuthority":
         life = Validity(begins_s=now_s - _CLOCK_SKEW_S, ends_s=now_s + CA_LIFE_S)
-        name = _common_name(f"vastsky {cluster}"[:64])
+        name = common_name(f"vastsky {cluster}"[:64])
         return CertificateAuthority._create(name, ec.generate_private_key(ec.SECP256R1()), life)
 
     def extended(self, now_s: float) -> "CertificateAuthority":
@@ -94,10 +94,10 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
     def _create(
         name: x509.Name, key: ec.EllipticCurvePrivateKey, life: Validity
     ) -> "CertificateAuthority":
-        usage = _key_usage(key_cert_sign=True, crl_sign=True)
+        usage = key_usage(key_cert_sign=True, crl_sign=True)
         identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
         certificate = (
-            _builder(name, name, key.public_key(), life)
+            certificate_builder(name, name, key.public_key(), life)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(usage, critical=True)
             .add_extension(identifier, critical=False)
@@ -109,7 +109,7 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
     def load(directory: Path) -> "CertificateAuthority":
         private_files.finish(directory, (CA_KEY, CA_CERT), _ca_files_match)
         certificate = parse_certificate(_read(directory / CA_CERT))
-        key = _parse_key(_read(directory / CA_KEY))
+        key = parse_key(_read(directory / CA_KEY))
         _require_pair(certificate, key, directory / CA_KEY)
         return CertificateAuthority(certificate, key)
 
@@ -141,7 +141,7 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
         names += [x509.IPAddress(ip_address(address)) for address in addresses]
         # Not critical, because QEMU before 10.2 refuses a critical usage without keyEncipherment,
         # which RFC 8813 forbids for elliptic curve keys.
-        usage = _key_usage(digital_signature=True)
+        usage = key_usage(digital_signature=True)
         purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
         subject = x509.SubjectKeyIdentifier.from_public_key(public_key)
@@ -153,7 +153,7 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
             )
         life = Validity(begins_s=now_s - _CLOCK_SKEW_S, ends_s=min(now_s + NODE_LIFE_S, ca_ends_s))
         certificate = (
-            _builder(self.certificate.subject, _common_name(node), public_key, life)
+            certificate_builder(self.certificate.subject, common_name(node), public_key, life)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(usage, critical=False)
             .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
@@ -176,11 +176,11 @@ class NodeKey(msgspec.Struct, frozen=True):
 
     @staticmethod
     def load(directory: Path) -> "NodeKey":
-        return NodeKey(_parse_key(_read(directory / NODE_KEY)))
+        return NodeKey(parse_key(_read(directory / NODE_KEY)))
 
     @staticmethod
     def parse(pem: str) -> "NodeKey":
-        return NodeKey(_parse_key(pem))
+        return NodeKey(parse_key(pem))
 
     def csr_pem(self) -> str:
         request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
@@ -219,7 +219,7 @@ def _node_files_match(directory: Path, ending: str) -> bool:
         certificate = parse_certificate(_read(paths[1]))
         issuer_of(certificate, parse_authorities(_read(paths[0])))
         if paths[2].exists():
-            _require_pair(certificate, _parse_key(_read(paths[2])), paths[2])
+            _require_pair(certificate, parse_key(_read(paths[2])), paths[2])
     except VastskyError:
         return False
     return True
@@ -230,7 +230,7 @@ def _ca_files_match(directory: Path, ending: str) -> bool:
         private_files.first_of(directory, name, ending) for name in (CA_CERT, CA_KEY)
     )
     try:
-        _require_pair(parse_certificate(_read(certificate)), _parse_key(_read(key)), key)
+        _require_pair(parse_certificate(_read(certificate)), parse_key(_read(key)), key)
     except VastskyError:
         return False
     return True
@@ -340,7 +340,7 @@ def key_pem(key: ec.EllipticCurvePrivateKey) -> str:
     ).decode("ascii")
 
 
-def _builder(
+def certificate_builder(
     issuer: x509.Name,
     subject: x509.Name,
     key: ec.EllipticCurvePublicKey,
@@ -357,7 +357,7 @@ def _builder(
     )
 
 
-def _key_usage(
+def key_usage(
     *, digital_signature: bool = False, key_cert_sign: bool = False, crl_sign: bool = False
 ) -> x509.KeyUsage:
     return x509.KeyUsage(
@@ -373,7 +373,7 @@ def _key_usage(
     )
 
 
-def _common_name(text: str) -> x509.Name:
+def common_name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
 
@@ -398,7 +398,7 @@ def ip_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
         raise InvalidError(f"{text!r} is not an IP address") from error
 
 
-def _parse_key(pem: str) -> ec.EllipticCurvePrivateKey:
+def parse_key(pem: str) -> ec.EllipticCurvePrivateKey:
     try:
         key = serialization.load_pem_private_key(pem.encode("utf-8"), password=None)
     except (ValueError, TypeError) as error:

@@ -1,5 +1,6 @@
 """Simulates the connectivity between hosts, on each data network and between their daemons."""
 
+from vastskyd.simulator.kernel.gateways import FakeIndex
 from vastskyd.simulator.kernel.host import FakeHost
 from vastskyd.simulator.loop import Signal
 
@@ -13,6 +14,8 @@ class FakeNetwork:
 
     def __init__(self) -> None:
         self.hosts: dict[str, FakeHost] = {}
+        # The indexes of object stores, by their CA.
+        self.indexes: dict[str, FakeIndex] = {}
         self.changed = Signal()
         # Hosts that hang: they neither send nor answer.
         self.frozen: dict[str, None] = {}

@@ -22,6 +22,8 @@ class ServiceGoal(msgspec.Struct, frozen=True):
     """Whether to withdraw the floating address."""
     settings: str = ""
     """The digest of the manager's settings from which `served` was derived."""
+    objects: str = ""
+    """The digest of `served.objects`."""
     refusal: str = ""
     """Why the volume is only mounted."""
     reason: str = ""
@@ -48,6 +50,7 @@ def service_goal(
         return ServiceGoal(ServedVolume(spec.id, device.device, serving), settings=settings)
     unlisted = ", ".join(unit for unit in serving.units if unit not in allowed_units)
     # Until the manager has cleared `create`, another head could overwrite what clients write.
+    objects = None if serving.mount.create else spec.objects
     if unlisted or serving.mount.create:
         share = None if serving.share is None else Share()  # it determines the mount options
         serving = Serving(initiators=(), user="", secret="", mount=serving.mount, share=share)
@@ -59,9 +62,11 @@ def service_goal(
         device.size_bytes,
         history=f"{spec.id}.{0 if spec.pool is None else spec.pool.device}",
         versions=_versions(spec, observed) if serving.share and serving.share.smb else (),
+        objects=objects,
     )
     refusal = unlisted and f"serve.units in this head's vastskyd.toml does not list {unlisted}"
-    return ServiceGoal(served, settings=settings, refusal=refusal)
+    digest = "" if objects is None else objects.digest()
+    return ServiceGoal(served, settings=settings, objects=digest, refusal=refusal)
 
 
 def _versions(spec: VolumeSpec, observed: ObservedDevices) -> tuple[PreviousVersion, ...]:
@@ -81,6 +86,12 @@ def waits_for_a_leg(volume: VolumeId, observed: ObservedDevices) -> bool:
         kernel_name(leg.device) in used and leg.queues_io and not observed.works(leg)
         for leg in observed.legs.values()
     )
+
+
+def is_draining(served: ServedVolume | None) -> bool:
+    objects = None if served is None else served.objects
+    routes = () if objects is None else objects.config.sets
+    return any(each.draining and objects and each.id == objects.set_id for each in routes)
 
 
 def claims(served: ServedVolume | None) -> frozenset[str]:

@@ -6,16 +6,20 @@ import msgspec
 
 from vastskyd.manager.commands.backup_guards import check_backups
 from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.commands.store_guards import check_stores
 from vastskyd.manager.commands.table import commands
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import (
     AddBackupTarget,
+    AddStoreKey,
     ChangeRequest,
     CreateToken,
     Done,
     JobStarted,
+    NewStore,
     PasswordRequest,
     ServeVolume,
+    SetStore,
     Token,
 )
 from vastskyd.model.api.views import ServedAt
@@ -63,6 +67,7 @@ def _run(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Re
     if command is None:
         raise InvalidError(f"the manager does not handle {method_of(type(request))}")
     check_backups(context, request)
+    check_stores(context, request)
     result = command(context, request)
     return JobStarted(job=result) if isinstance(result, Job) else result or Done()
 
@@ -104,6 +109,12 @@ def _digest(request: ChangeRequest) -> str:
         bare = msgspec.structs.replace(bare, **dict.fromkeys(secrets, ""))
     if isinstance(bare, PasswordRequest):
         bare = msgspec.structs.replace(bare, password="")
+    if isinstance(bare, AddStoreKey):
+        bare = msgspec.structs.replace(bare, secret="")
+    if isinstance(bare, NewStore | SetStore):
+        bare = msgspec.structs.replace(
+            bare, index_url=bare.index_url.rpartition("@")[2].partition("?")[0]
+        )
     content = method_of(type(request)).encode() + b"\0" + msgspec.msgpack.encode(adapt(bare, None))
     return hashlib.sha256(content).hexdigest()
 

@@ -1,6 +1,8 @@
 """Cancels jobs. The rules for deleting, detaching and so on undo their work."""
 
 from vastskyd.manager.commands.maintenance import resume_node
+from vastskyd.manager.commands.store_guards import belongs_to
+from vastskyd.manager.commands.stores import stop_drain
 from vastskyd.manager.rules.attachment import begin_detach
 from vastskyd.manager.rules.backup_results import fail_task
 from vastskyd.manager.rules.deletion import drop_volume
@@ -9,6 +11,7 @@ from vastskyd.manager.rules.growth import give_up_growth
 from vastskyd.manager.rules.scrub import cancel_scrub
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import is_growing
+from vastskyd.manager.state.stores import store_of
 from vastskyd.model.api.requests import CancelJob, ResumeNode
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
@@ -24,6 +27,7 @@ _WHY_NOT = {
     JobKind.SNAPSHOT: "a snapshot cannot be cancelled, but it can be deleted",
     JobKind.CLONE: "copying a clone cannot be cancelled; delete the clone instead",
     JobKind.SHARE: "the share's settings are stored already; change or delete the share instead",
+    JobKind.STORE: "the store's settings are stored already; revert the change instead",
     JobKind.DELETE: "a deletion cannot be cancelled",
     JobKind.MANAGE: "a change of managers cannot be cancelled; to revert it, set the previous"
     " managers again",
@@ -56,6 +60,12 @@ def cancel_job(context: PlanningContext, request: CancelJob) -> None:
     volume = context.records.volumes.get(VolumeId(job.subject))
     if volume is None or job.kind in _WHY_NOT:
         raise ConflictError(_WHY_NOT.get(job.kind, f"job {job.id} cannot be cancelled now"))
+    if (store := store_of(context.records, volume)) is not None:
+        if job.kind is JobKind.CREATE:
+            raise belongs_to(store, volume)
+        if job.kind is JobKind.DRAIN and (old := store.set_on(volume.id)) is not None:
+            stop_drain(context, store, old)
+            return
     if job.kind is JobKind.CREATE:
         _cancel_create(context, volume)
     elif job.kind is JobKind.GROW:

@@ -12,6 +12,7 @@ from vastskyd.model.ids import NodeId
 
 _Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 _NETWORKS_SHOWN = 8
+_JOB_KINDS = (JobKind.SHARE, JobKind.STORE, JobKind.DRAIN)
 _FEATURE = "serving a mounted volume"
 
 
@@ -70,10 +71,10 @@ def _check_network(context: PlanningContext, head: NodeId, volume: Volume) -> No
 
 def check_service_managers(context: PlanningContext, managers: Iterable[NodeId]) -> None:
     """Raises ConflictError if one of the managers would drop the settings of mounted volumes, or
-    could not load the jobs of shares."""
+    could not load the jobs of shares and object stores."""
     records = context.records
     if any(each.serving and each.serving.mount for each in records.volumes.values()) or any(
-        job.kind is JobKind.SHARE for job in records.jobs.values()
+        job.kind in _JOB_KINDS for job in records.jobs.values()
     ):
         _check_release(context, managers)
 

@@ -1,4 +1,4 @@
-"""Chooses the head and the standby heads of a share.
+"""Chooses the head and the standby heads of a share, or of an object store's volume.
 
 The volume's list of standby heads begins with the share's own head. So the share can fail back, and
 the list alone says where to attach a new one.
@@ -101,7 +101,7 @@ def _is_ready(context: PlanningContext, node: Node, volume: Volume) -> bool:
 
 def _is_in_network(context: PlanningContext, node: Node, volume: Volume) -> bool:
     """Of a head that has not reported its networks, only the data networks are known."""
-    if volume.serving is None:
+    if volume.serving is None or not volume.serving.address:
         return False
     if networks := context.node_status[node.id].networks:
         return volume.serving.network in networks

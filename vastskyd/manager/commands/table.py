@@ -20,6 +20,8 @@ from vastskyd.manager.commands import (
     share_users,
     shares,
     snapshots,
+    store_creation,
+    stores,
     transports,
     volumes,
 )
@@ -61,6 +63,17 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.AddShareUser: share_users.add_user,
         requests.SetSharePassword: share_users.set_password,
         requests.RemoveShareUser: share_users.remove_user,
+        # Object stores
+        requests.CreateStore: store_creation.create_store,
+        requests.AdoptStore: store_creation.adopt_store,
+        requests.SetStore: stores.set_store,
+        requests.DeleteStore: stores.delete_store,
+        requests.AddStoreKey: stores.add_key,
+        requests.RemoveStoreKey: stores.remove_key,
+        requests.AddStoreSet: store_creation.add_set,
+        requests.SetStoreWeight: stores.set_weight,
+        requests.RemoveStoreSet: stores.remove_set,
+        requests.SetStoreSpread: stores.set_spread,
         # Snapshots and clones
         requests.CreateSnapshot: snapshots.create_snapshot,
         requests.DeleteSnapshot: snapshots.delete_snapshot,

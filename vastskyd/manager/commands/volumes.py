@@ -15,7 +15,7 @@ from vastskyd.manager.commands.snapshots import (
     check_pools,
 )
 from vastskyd.manager.commands.transports import check_head, check_transport
-from vastskyd.manager.rules.attachment import attach_on, begin_detach, is_interrupted, next_standby
+from vastskyd.manager.rules.attachment import attach_on, detach, is_interrupted, next_standby
 from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
 from vastskyd.manager.rules.detached_repair import attach_for_use
 from vastskyd.manager.rules.pools import new_pool
@@ -255,24 +255,7 @@ def _ongoing_attach(
 
 
 def detach_volume(context: PlanningContext, request: DetachVolume) -> Job:
-    """Starts detaching the volume and returns the job. If the volume is being repaired, the repair
-    continues and only the pending attach is dropped."""
-    volume = context.records.volume(request.volume)
-    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
-        why = f"volume {volume.name}: cancelled by a detach request"
-        context.fail_job(job, ConflictError(why))
-    for job in context.running_jobs(JobKind.DETACH, subject=volume.id):
-        return job
-    job = context.start_job(JobKind.DETACH, volume.id, volume.name)
-    if volume.attachment is not None and volume.attachment.mending:
-        repair_only = msgspec.structs.replace(volume.attachment, then=None)
-        context.records.put(msgspec.structs.replace(volume, attachment=repair_only))
-    if volume.user_attachment() is None or volume.attachment is None or volume.attachment.mending:
-        context.end_job(job, f"volume {volume.name} is not attached")
-        return context.records.jobs[job.id]
-    if volume.attachment.state is not AttachmentState.DETACHING or volume.attachment.then:
-        begin_detach(context, volume, volume.attachment)
-    return job
+    return detach(context, context.records.volume(request.volume))
 
 
 def scrub_volume(context: PlanningContext, request: ScrubVolume) -> Job:

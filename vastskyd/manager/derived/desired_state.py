@@ -9,6 +9,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import has_rebooted
 from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, previous_versions
+from vastskyd.manager.state.stores import object_service
 from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -258,6 +259,7 @@ def volume_spec(
         exposed=not attachment.mending,
         serving=_serving(context, head, volume),
         pool=_pool_spec(context, volume),
+        objects=None if volume.serving is None else object_service(context.records, volume),
     )
 
 

@@ -17,11 +17,14 @@ from vastskyd.manager.rules.disk_retirement import retirement_progress
 from vastskyd.manager.rules.maintenance import maintenance_progress
 from vastskyd.manager.rules.managers import change_progress
 from vastskyd.manager.rules.scrub import scrub_progress
+from vastskyd.manager.rules.stores import job_awaits
 from vastskyd.manager.state.backups import JOB_KINDS
 from vastskyd.manager.state.clones import source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import leg_statuses, volume_status
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
+from vastskyd.manager.state.store_status import current_report, part_state
+from vastskyd.manager.state.stores import part_name, store_of
 from vastskyd.manager.state.waiting import waiting_for_disks, waiting_for_nodes
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.pools import snapshot_obstacle
@@ -171,7 +174,9 @@ def _attach_or_detach(context: PlanningContext, job: Job, volume: Volume) -> Pro
 
 
 def _delete(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    """Only the deletion of a share waits."""
+    """Only the deletion of a share or an object store waits."""
+    if (store := store_of(context.records, volume)) is not None:
+        volume = next((v for v in store.volumes(context.records) if v.user_attachment()), volume)
     return 0, _waiting_for_head(context, volume, f"detach volume {volume.name}")
 
 
@@ -181,6 +186,31 @@ def _share(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     is_new = volume.serving and volume.serving.mount and volume.serving.mount.create
     action = "create the file system" if is_new else "serve the share"
     return job.total_bytes, _waiting_for_head(context, volume, action)
+
+
+def _store(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    store = store_of(context.records, volume)
+    for each in () if store is None else job_awaits(context, store, volume):
+        what = part_name(store, each) if store else ""
+        if each.attachment is None:
+            return 0, f"{what}: {_create(context, job, each)[1]}"
+        is_new = each.serving and each.serving.mount and each.serving.mount.create
+        is_up = not part_state(context, each)[1]
+        verb = "format" if is_new else "apply the settings of" if is_up else "start"
+        return 0, _waiting_for_head(context, each, f"{verb} {what}")
+    return 0, ""
+
+
+def _drain(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    store = store_of(context.records, volume)
+    own = None if store is None else store.set_on(volume.id)
+    if own is None or own.deleting:
+        return job.total_bytes, _waiting_for_head(context, volume, f"detach volume {volume.name}")
+    report, why = current_report(context, volume), part_state(context, volume)[1]
+    if why or report is None or not report.configured:
+        return 0, f"waiting for set {own.id}: {why or 'its gateway is being configured'}"
+    message = f"waiting: {report.drain_problem}" if report.drain_problem else "moving its files"
+    return max(0, job.total_bytes - report.undrained_bytes), message
 
 
 def _snapshot(context: PlanningContext, job: Job, volume: Volume) -> Progress:
@@ -283,6 +313,8 @@ _PROGRESS: Final[Mapping[JobKind, _Describe]] = {
     JobKind.SNAPSHOT: _of_volume(_snapshot),
     JobKind.CLONE: _of_volume(_change),
     JobKind.SHARE: _of_volume(_share),
+    JobKind.STORE: _of_volume(_store),
+    JobKind.DRAIN: _of_volume(_drain),
     **dict.fromkeys(JOB_KINDS.values(), _backup),
     JobKind.MAINTAIN: _maintain,
     JobKind.MANAGE: lambda context, job: (0, change_progress(context)),

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from vastskyd.manager.derived import backup_views, share_views, views, volume_views
+from vastskyd.manager.derived import backup_views, share_views, store_views, views, volume_views
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.record import Record
@@ -14,6 +14,7 @@ QUERIES: Final[Mapping[type[Record], Callable[[PlanningContext, Any], Record]]] 
     requests.ListVolumes: volume_views.list_volumes,
     requests.CountVolumes: volume_views.count_volumes,
     requests.ListShares: share_views.list_shares,
+    requests.ListStores: store_views.list_stores,
     requests.ListBackupTargets: backup_views.list_targets,
     requests.ListJobs: views.list_jobs,
     requests.ListEvents: views.list_events,

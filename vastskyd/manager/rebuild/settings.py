@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import msgspec
 
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
+from vastskyd.manager.rebuild.stores import settle_stores
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.shares import is_share
 from vastskyd.model.cluster.records import Volume, VolumeState
@@ -85,9 +86,11 @@ def settle_services(records: Transaction) -> Iterator[str]:
     served = [(each, each.serving) for each in records.volumes.values() if each.serving]
     for volume, serving in sorted(served, key=lambda pair: (not pair[0].attachment, pair[0].name)):
         if serving.ip and owners.setdefault(serving.ip, volume.name) != volume.name:
-            records.put(msgspec.structs.replace(volume, serving=None))
+            kept = serving.store and msgspec.structs.replace(serving, address="")
+            records.put(msgspec.structs.replace(volume, serving=kept))
+            lost = "has no address" if kept else "is no longer served"
             yield (
-                f"volume {volume.name} is no longer served, because volume {owners[serving.ip]}"
+                f"volume {volume.name} {lost}, because volume {owners[serving.ip]}"
                 f" also has its address {serving.ip}"
             )
         elif is_share(volume) and volume.state is VolumeState.AVAILABLE and not volume.attachment:
@@ -96,3 +99,4 @@ def settle_services(records: Transaction) -> Iterator[str]:
                 f"share {volume.name} is stopped; start it with"
                 f" `vastskyctl volume attach {volume.name} {head}`"
             )
+    yield from settle_stores(records)

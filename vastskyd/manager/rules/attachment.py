@@ -123,6 +123,26 @@ def _head_with_access(old: Attachment | None) -> NodeId | None:
     return old.fences if old.state is AttachmentState.FENCING else old.head
 
 
+def detach(context: PlanningContext, volume: Volume) -> Job:
+    """Starts detaching the volume and returns the job. If the volume is being repaired, the repair
+    continues and only the pending attach is dropped."""
+    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        why = f"volume {volume.name}: cancelled by a detach request"
+        context.fail_job(job, ConflictError(why))
+    for job in context.running_jobs(JobKind.DETACH, subject=volume.id):
+        return job
+    job = context.start_job(JobKind.DETACH, volume.id, volume.name)
+    if volume.attachment is not None and volume.attachment.mending:
+        repair_only = msgspec.structs.replace(volume.attachment, then=None)
+        context.records.put(msgspec.structs.replace(volume, attachment=repair_only))
+    if volume.user_attachment() is None or volume.attachment is None or volume.attachment.mending:
+        context.end_job(job, f"volume {volume.name} is not attached")
+        return context.records.jobs[job.id]
+    if volume.attachment.state is not AttachmentState.DETACHING or volume.attachment.then:
+        begin_detach(context, volume, volume.attachment)
+    return job
+
+
 def begin_detach(
     context: PlanningContext, volume: Volume, attachment: Attachment, then: NodeId | None = None
 ) -> None:

@@ -1,9 +1,9 @@
 """Deletes the records of detached volumes."""
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.errors import BusyError, ConflictError
+from vastskyd.model.errors import BusyError, ConflictError, from_code
 
 
 def delete_detached(context: PlanningContext, volume: Volume) -> None:
@@ -21,6 +21,17 @@ def delete_detached(context: PlanningContext, volume: Volume) -> None:
     ):
         context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))
     context.event(Severity.INFO, "volume-deleted", volume.id, f"volume {volume.name} is deleted")
+
+
+def check_detached(context: PlanningContext, volume: Volume, hint: str) -> None:
+    """Raises the reason why a volume is still attached after its detach has ended."""
+    if volume.user_attachment() is not None:
+        jobs = (each for each in context.records.jobs.values() if each.subject == volume.id)
+        detaches = (each for each in jobs if each.kind is JobKind.DETACH)
+        last = max(detaches, key=lambda each: each.ended_s, default=None)
+        if last is not None and last.state is JobState.FAILED:
+            raise from_code(last.error_code, last.message, hint)
+        raise BusyError(f"volume {volume.name} was attached again", hint=hint)
 
 
 def check_no_clones(context: PlanningContext, volume: Volume) -> None:

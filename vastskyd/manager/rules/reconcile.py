@@ -29,8 +29,9 @@ from vastskyd.manager.rules.redundancy import follow_head, replace_lost_legs
 from vastskyd.manager.rules.restores import finish_restores
 from vastskyd.manager.rules.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
 from vastskyd.manager.rules.services import record_file_systems
-from vastskyd.manager.rules.shares import attach_new_share, follow_shares
+from vastskyd.manager.rules.shares import attach_new_service, follow_shares
 from vastskyd.manager.rules.snapshot_schedule import make_due_snapshots
+from vastskyd.manager.rules.stores import follow_stores
 from vastskyd.manager.rules.transport_changes import change_transports
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
 from vastskyd.model.cluster.jobs import JobKind, JobState
@@ -124,7 +125,7 @@ def finish_creations(context: PlanningContext) -> None:
                 context.end_job(job, f"volume {volume.name} created")
             message = f"volume {volume.name} is created"
             context.event(Severity.INFO, "volume-created", volume.id, message)
-            attach_new_share(context, context.records.volumes[volume.id])
+            attach_new_service(context, context.records.volumes[volume.id])
 
 
 _RULES_FOR_REPORTS: tuple[Callable[[PlanningContext], None], ...] = (
@@ -152,6 +153,7 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     refuse_detaches,
     record_file_systems,
     follow_shares,
+    follow_stores,
     replace_lost_legs,
     migrate_legs,
     change_layouts,

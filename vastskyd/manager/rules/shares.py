@@ -1,20 +1,19 @@
 """Drives the jobs that start, change and delete shares."""
 
 from vastskyd.manager.rules.attachment import attach_on
-from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
+from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.services import service_report, service_state
+from vastskyd.manager.state.services import is_stopped, service_report, service_state
 from vastskyd.manager.state.shares import is_share
+from vastskyd.manager.state.stores import part_of
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.records import AttachmentState, Volume, VolumeState
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.errors import (
-    BusyError,
     ConflictError,
     DeviceError,
     UnreachableError,
     VastskyError,
-    from_code,
 )
 from vastskyd.model.ids import VolumeId
 
@@ -28,16 +27,16 @@ def start_share_job(context: PlanningContext, volume: Volume, total_bytes: int =
     job = next(iter(running), None) or context.start_job(
         JobKind.SHARE, volume.id, volume.name, total_bytes
     )
-    if _is_stopped(volume):
+    if is_stopped(volume):
         context.end_job(job, f"share {volume.name} is changed, and starts when it is attached")
     return context.records.jobs[job.id]
 
 
-def attach_new_share(context: PlanningContext, volume: Volume) -> None:
-    """Attaches a volume that has just become available, if it is a share. Its head may seem offline
-    only because the manager has restarted, so the decision to move it is left to `fail_over`."""
+def attach_new_service(context: PlanningContext, volume: Volume) -> None:
+    """Attaches a volume that has just become available for a share or an object store. Its head
+    may seem offline only after a manager restart, so moving it is left to `fail_over`."""
     heads = [head for head in volume.standby if head in context.records.nodes]
-    if is_share(volume) and heads:
+    if (is_share(volume) or part_of(volume)) and heads:
         attach_on(context, volume, heads[0])
 
 
@@ -51,18 +50,10 @@ def follow_shares(context: PlanningContext) -> None:
                 context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
             elif job.kind is JobKind.SHARE:
                 _follow_start(context, job, volume)
-            else:
+            elif volume.store is None:
                 _follow_deletion(context, job, volume)
         except VastskyError as error:
             context.fail_job(job, error)
-
-
-def _is_stopped(volume: Volume) -> bool:
-    on = volume.user_attachment()
-    if on is None:
-        return volume.state is not VolumeState.CREATING
-    is_leaving = on.state is AttachmentState.DETACHING and on.then is None
-    return is_leaving or on.state is AttachmentState.UNFENCED
 
 
 def _follow_start(context: PlanningContext, job: Job, volume: Volume) -> None:
@@ -70,7 +61,7 @@ def _follow_start(context: PlanningContext, job: Job, volume: Volume) -> None:
     if not is_share(volume):
         raise ConflictError(f"share {volume.name} was removed")
     on = volume.user_attachment()
-    if _is_stopped(volume):
+    if is_stopped(volume):
         raise ConflictError(
             f"volume {volume.name} was detached",
             hint=f"to start the share: `vastskyctl volume attach {volume.name} HEAD`",
@@ -105,13 +96,7 @@ def _follow_deletion(context: PlanningContext, job: Job, volume: Volume) -> None
         "the share is removed, but its volume remains; when it is not in use, run `vastskyctl"
         f" volume detach {volume.name}` and `vastskyctl volume delete {volume.name}`"
     )
-    if volume.user_attachment() is not None:
-        jobs = (each for each in context.records.jobs.values() if each.subject == volume.id)
-        detaches = (each for each in jobs if each.kind is JobKind.DETACH)
-        last = max(detaches, key=lambda each: each.ended_s, default=None)
-        if last is not None and last.state is JobState.FAILED:
-            raise from_code(last.error_code, last.message, hint)
-        raise BusyError(f"volume {volume.name} was attached again", hint=hint)
+    check_detached(context, volume, hint)
     check_no_clones(context, volume)
     delete_detached(context, volume)
     context.end_job(job, f"share {volume.name} and its volume are deleted")

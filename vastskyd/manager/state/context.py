@@ -34,7 +34,8 @@ from vastskyd.model.cluster.records import (
     Volume,
 )
 from vastskyd.model.cluster.smart import SmartLimits
-from vastskyd.model.errors import TEXT_LENGTH_MAX, NotFoundError, VastskyError
+from vastskyd.model.cluster.stores import CertificateOrder, KeyPair
+from vastskyd.model.errors import TEXT_LENGTH_MAX, FailedError, NotFoundError, VastskyError
 from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId, JobId, NodeId, VolumeId
 
 
@@ -75,11 +76,16 @@ _NODES_OF_RACK = 2
 _STARTED_AT_ONCE = 32
 
 
+def _without_keys(order: CertificateOrder) -> KeyPair:
+    raise FailedError("no certificates can be issued now")
+
+
 class PlanningContext(msgspec.Struct, frozen=True):
     """Holds the records, statuses and clocks of one reconciliation pass.
 
     `records` is the transaction that the rules change. `wall_s` is for display, and `monotonic_s`
-    for durations. `new_token(n)` returns n random hex digits.
+    for durations. `new_token(n)` returns n random hex digits, and `certify` a random key with its
+    certificate.
 
     `job_timers` holds the time at which this manager first saw a job wait for a given reason, and
     `condition_timers` the time at which a condition of a volume began.
@@ -98,6 +104,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     wall_s: float
     monotonic_s: float
     new_token: Callable[[int], str]
+    certify: Callable[[CertificateOrder], KeyPair] = _without_keys
     job_timers: dict[tuple[JobId, str], float] = {}
     condition_timers: dict[tuple[VolumeId, str], tuple[str, float]] = {}
     answered: Mapping[NodeId, float] = {}

@@ -11,6 +11,7 @@ from vastskyd.model.id_numbers import number_of
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Record
 
+K = TypeVar("K")
 T = TypeVar("T")
 
 
@@ -23,6 +24,7 @@ class Indexes:
 
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
+    `store_parts` holds the volumes of each object store.
     `single` counts the volumes with one copy, and `deletions` the deleted extents.
     """
 
@@ -33,6 +35,7 @@ class Indexes:
         self.disks_of: dict[NodeId, frozenset[DiskId]] = {}
         self.attached_on: dict[NodeId, frozenset[VolumeId]] = {}
         self.standby_for: dict[NodeId, frozenset[VolumeId]] = {}
+        self.store_parts: dict[VolumeId, frozenset[VolumeId]] = {}
         self.single = 0
         self.named: dict[str, VolumeId] = {}
         self.online: frozenset[DiskId] = frozenset()
@@ -72,6 +75,8 @@ class Indexes:
                 standby_for[head].add(volume.id)
             if volume.schedule is not None or volume.backups:
                 scheduled.add(volume.id)
+            if volume.serving is not None:
+                made._follow_store(None, volume)
             made.named[volume.name] = volume.id
             if volume.attachment is not None:
                 attached_on[volume.attachment.head].add(volume.id)
@@ -94,6 +99,7 @@ class Indexes:
         made.disks_of = dict(self.disks_of)
         made.attached_on = dict(self.attached_on)
         made.standby_for = dict(self.standby_for)
+        made.store_parts = self.store_parts
         made.single = self.single
         made.named = LayeredTable(self.named)
         made._names = self._names
@@ -139,6 +145,7 @@ class Indexes:
                 self._follow_name(old, new)
                 self._follow_schedule(old, new)
                 self._follow_standby(old, new)
+                self._follow_store(old, new)
                 self.single += _is_single(new) - _is_single(old)
 
     def _follow_state(self, old: Record | None, new: Record | None) -> None:
@@ -161,6 +168,12 @@ class Indexes:
             _move(self.standby_for, gone, None)
         for added in after - before:
             _move(self.standby_for, None, added)
+
+    def _follow_store(self, old: Record | None, new: Record | None) -> None:
+        if (before := _part_at(old)) != (after := _part_at(new)):
+            parts = dict(self.store_parts)
+            _move(parts, before, after)
+            self.store_parts = {store: volumes for store, volumes in parts.items() if volumes}
 
     def _follow_name(self, old: Record | None, new: Record | None) -> None:
         before = old.name if isinstance(old, Volume) else None
@@ -214,9 +227,13 @@ def _volume_at(record: Record | None) -> tuple[NodeId, VolumeId] | None:
     return record.attachment.head, record.id
 
 
-def _move(
-    index: dict[NodeId, frozenset[T]], old: tuple[NodeId, T] | None, new: tuple[NodeId, T] | None
-) -> None:
+def _part_at(record: Record | None) -> tuple[VolumeId, VolumeId] | None:
+    if not isinstance(record, Volume) or record.serving is None or record.serving.store is None:
+        return None
+    return record.serving.store.store, record.id
+
+
+def _move(index: dict[K, frozenset[T]], old: tuple[K, T] | None, new: tuple[K, T] | None) -> None:
     if old == new:
         return
     if old is not None:

@@ -116,10 +116,9 @@ class NodeStatus(msgspec.Struct, frozen=True):
         return serving.network not in self.networks
 
     def missing_packages(self, serving: Serving) -> list[str]:
-        """Returns the packages that the head lacks for a share."""
+        """Returns the packages that the head lacks for a share or an object store."""
         missing = () if self.report is None else self.report.head.missing_packages
-        protocols = () if serving.share is None else serving.share.protocols
-        return [package for protocol, package in missing if protocol in protocols]
+        return [package for server, package in missing if server in serving.servers]
 
     def unlisted_units(self, serving: Serving) -> list[str]:
         """Returns the units that the head's configuration does not allow."""

@@ -2,7 +2,7 @@
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
-from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.state.reported_state import ServiceReport
 
@@ -30,7 +30,16 @@ def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
     if report.problem:
         return ServiceState.FAILED
     is_creating = volume.serving.mount is not None and volume.serving.mount.create
-    return ServiceState.SERVING if report.ready and not is_creating else ServiceState.STARTING
+    is_waiting = is_creating or (volume.serving.store is not None and not report.objects)
+    return ServiceState.SERVING if report.ready and not is_waiting else ServiceState.STARTING
+
+
+def is_stopped(volume: Volume) -> bool:
+    """Returns whether the volume's services start only after another request to attach it."""
+    on = volume.user_attachment()
+    if on is None:
+        return volume.state is not VolumeState.CREATING
+    return _is_leaving(on) or on.state is AttachmentState.UNFENCED
 
 
 def _is_leaving(attachment: Attachment) -> bool:

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.record import SparseRecord
 
 OBJECTS_USER: Final = "vastsky-objects"
@@ -12,14 +13,14 @@ LOCATED_MAX: Final = 1000
 """The number of versions that a gateway locates, newest first."""
 
 
-class Identity(SparseRecord):
+class TlsIdentity(SparseRecord):
     """A certificate, followed by its chain, and the private key. Both are PEM."""
 
     certificate: str
     key: str
 
     def __repr__(self) -> str:
-        return "Identity(...)"
+        return "TlsIdentity(...)"
 
 
 class SetRoute(SparseRecord):
@@ -87,14 +88,14 @@ class ObjectService(SparseRecord):
     """On all of the head's addresses, for the store's gateways."""
     authority: str
     """The certificate of the store's CA, in PEM."""
-    identity: Identity
+    identity: TlsIdentity
     """For mutual TLS, as a client and as a server. Names are not checked."""
     new: bool = False
     """Whether an index may be created. False once a gateway of the store has been ready."""
     s3_port: int = 0
     """0: no S3. The gateway listens on the volume's floating address, or on all addresses if the
     volume has none."""
-    s3_identity: Identity | None = None
+    s3_identity: TlsIdentity | None = None
     """None: plain HTTP."""
     locations: int = 1
     index_url: str = ""
@@ -104,6 +105,9 @@ class ObjectService(SparseRecord):
 
     def __repr__(self) -> str:
         return f"ObjectService(set_id={self.set_id}, port={self.port})"
+
+    def digest(self) -> str:
+        return digest_of(self)
 
 
 class GatewayReport(SparseRecord):

@@ -1,15 +1,13 @@
 """Defines how a volume is served to machines outside the cluster: over iSCSI, or mounted for NFS,
 SMB and other services that follow it from head to head."""
 
-import hashlib
 import ipaddress
 import re
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import ClassVar, Final
 
-import msgspec
-
+from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.stores import StorePart
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.record import SparseRecord
@@ -21,7 +19,6 @@ UNITS_MAX: Final = 16
 UNIT_PATTERN: Final = r"\A(?=.{1,255}\Z)[A-Za-z0-9][A-Za-z0-9:_.-]*(@[A-Za-z0-9:_.-]+)?\.service\Z"
 # The user names that systemd accepts in strict mode (USER_NAMES.md).
 _OWNER = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,30}")
-_DIGEST_DIGITS = 16
 
 
 class ServiceKind(StrEnum):
@@ -130,6 +127,13 @@ class Serving(SparseRecord):
         return ServiceKind.MOUNT if self.share is None else ServiceKind.SHARE
 
     @property
+    def servers(self) -> tuple[str, ...]:
+        """The servers that its heads need, as `VolumeTarget.missing_packages` names them."""
+        if self.store is not None:
+            return ("objects", "index") if self.store.database else ("objects",)
+        return () if self.share is None else self.share.protocols
+
+    @property
     def ip(self) -> str:
         """The floating address without its prefix length."""
         return self.address.partition("/")[0]
@@ -140,8 +144,7 @@ class Serving(SparseRecord):
         return self.address and str(ipaddress.ip_interface(self.address).network)
 
     def digest(self) -> str:
-        """Identifies the settings, so that a head can say which ones its report refers to."""
-        return hashlib.sha256(msgspec.msgpack.encode(self)).hexdigest()[:_DIGEST_DIGITS]
+        return digest_of(self)
 
 
 def _repr_without(record: SparseRecord, secret: str) -> str:

@@ -14,6 +14,7 @@ from vastskyd.model.record import PointInTime, SparseRecord
 INDEX: Final = 0
 """The part number of the index volume. A set's part number is its id."""
 SET_ID_MAX: Final = 65535
+LOCATIONS_MAX: Final = 3
 WEIGHT_DEFAULT: Final = 10
 WEIGHT_MAX: Final = 1_000_000
 
@@ -55,7 +56,14 @@ class StoreSet(SparseRecord):
     id: int
     volume: VolumeId
     weight: int = WEIGHT_DEFAULT
+    location: str = ""
+    """The rack of its first head, or that head's name if it has none. It does not follow the head,
+    because writes would stop whenever a failover leaves too few locations."""
+    joining: bool = False
+    """It gets no files until its gateway answers and the others know it."""
     draining: bool = False
+    deleting: bool = False
+    """The gateways no longer use it, and its volume is deleted once it is detached."""
 
 
 class StoreKey(SparseRecord):
@@ -87,6 +95,18 @@ class KeyPair(SparseRecord):
         return f"KeyPair(ends_s={self.ends_s!r}, names={self.names!r})"
 
 
+class CertificateOrder(SparseRecord):
+    """What to certify a new key for."""
+
+    subject: str
+    begins_s: PointInTime
+    ends_s: PointInTime
+    ca: KeyPair | None = None
+    """The issuer; None for a new CA."""
+    names: tuple[str, ...] = ()
+    is_client: bool = False
+
+
 class StoreSettings(SparseRecord):
     """The settings of a store."""
 
@@ -107,6 +127,7 @@ class StoreSettings(SparseRecord):
     locations: int = 1
     dns_names: tuple[str, ...] = ()
     spread: Spread | None = None
+    deleting: bool = False
 
     def __repr__(self) -> str:
         return f"StoreSettings(name={self.name!r}, sets={self.sets!r})"

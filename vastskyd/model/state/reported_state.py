@@ -228,6 +228,11 @@ class ServiceReport(SparseRecord):
     """The floating address is withdrawn, because writes wait for a quorum."""
     clients: int = 0
     problem: str = ""
+    objects: str = ""
+    """The digest of the gateway's settings that the report refers to; empty without a gateway."""
+    configured: bool = False
+    """Whether the gateway has applied them. It stays `ready` while it does."""
+    undrained_bytes: int = 0
     drained: bool = False
     """As in GatewayReport, whose counters are not reported because they change all the time."""
     drain_problem: str = ""

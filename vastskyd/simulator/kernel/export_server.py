@@ -16,6 +16,7 @@ class Network(Protocol):
 
     changed: Signal
     hosts: dict[str, Any]
+    indexes: dict[str, Any]
 
     def host_at(self, address: str) -> "Machine | None": ...
 

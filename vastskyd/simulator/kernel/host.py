@@ -235,7 +235,7 @@ class FakeKernel:
         self._md = FakeMd(host.kernel, door)
         self._initiator = FakeNbd(host, door)
         self.statistics = FakeBlockStatistics(host.kernel, door)
-        self.volume_target = FakeVolumeTarget(host.kernel, door)
+        self.volume_target = FakeVolumeTarget(host.kernel, host.network, door)
 
     @property
     def dm(self) -> FakeCopyDm:

@@ -5,18 +5,22 @@ They survive the end of vastskyd. The state is in `KernelState.served` and `Kern
 
 from contextlib import suppress
 
+from vastskyd.model.cluster.object_services import LocatedVersion
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op, ServedSteps
+from vastskyd.simulator.kernel.export_server import Network
+from vastskyd.simulator.kernel.gateways import FakeGateways
 
 JOB_TIMEOUT_S = 90.0
 
 
 class FakeVolumeTarget:
-    def __init__(self, kernel: KernelState, door: Door) -> None:
+    def __init__(self, kernel: KernelState, network: Network, door: Door) -> None:
+        self._gateways = FakeGateways(kernel, network)
         self._kernel = kernel
         self._door = door
 
@@ -34,7 +38,17 @@ class FakeVolumeTarget:
                 ready=steps.running and steps.reachable,
                 problem="" if steps.running else self._failure(served),
                 disconnected=steps.cut,
+                gateway=self._gateways.report(served.objects, served.size_bytes)
+                if served.objects is not None and steps.may_answer
+                else None,
             )
+
+    async def locate(self, volume: VolumeId, bucket: str, key: str) -> tuple[LocatedVersion, ...]:
+        async with self._door.step("volumes.locate"):
+            served = self._kernel.served.get(volume)
+            if served is None or served.objects is None or not self._kernel.steps[volume].running:
+                raise DeviceError("the gateway does not run")
+            return self._gateways.locate(served.objects, bucket, key)
 
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         async with self._door.step("volumes.initiators"):
@@ -61,6 +75,8 @@ class FakeVolumeTarget:
             steps = self._record(volume)
             steps.job = job = object()
             await kernel.call("start the steps", self._start(volume, steps, job), JOB_TIMEOUT_S)
+            if volume.objects is not None:
+                await self._gateways.wait_for_index(volume.objects)
 
     def _check_change(self, old: ServedVolume, new: ServedVolume) -> None:
         if self._kernel.steps[old.volume].cut:
@@ -76,6 +92,8 @@ class FakeVolumeTarget:
                 assert not new.serving.ip or new.serving.ip != other.serving.ip, "one address"
                 assert not new.name or new.name != other.name, "one mount point"
                 assert set(new.serving.units).isdisjoint(other.serving.units), "one unit"
+                if new.objects is not None and other.objects is not None:
+                    assert abs(new.objects.port - other.objects.port) > 3, "one port"
 
     def _check_idle(self, served: ServedVolume) -> None:
         steps = self._kernel.steps[served.volume]
@@ -111,11 +129,9 @@ class FakeVolumeTarget:
         steps.reachable = True
 
     def _failure(self, volume: ServedVolume) -> str:
-        kernel, share = self._kernel, volume.serving.share
+        kernel = self._kernel
         failed = [unit for unit in volume.serving.units if unit in kernel.broken_units]
-        failed += [
-            each for each in (share.protocols if share else ()) if each in kernel.missing_packages
-        ]
+        failed += [each for each in volume.serving.servers if each in kernel.missing_packages]
         return f"{failed[0]} has failed" if failed else ""
 
     async def withdraw_address(self, volume: VolumeId) -> None:

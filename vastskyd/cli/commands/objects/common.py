@@ -31,14 +31,14 @@ index_password_option = file_option(
 def set_options(command: Callable[..., None]) -> Callable[..., None]:
     """Adds the options for the members of NewSet, which the command receives as `settings`."""
 
-    @option("--head", field=requests.NewSet.head, metavar="HEAD", callback=not_empty,
+    @option("--head", field=requests.AddStoreSet.head, metavar="HEAD", callback=not_empty,
             shell_complete=head_names, default_text="chosen automatically")  # fmt: skip
-    @option("--standby", field=requests.NewSet.standby, multiple=True, metavar="HEAD",
+    @option("--standby", field=requests.AddStoreSet.standby, multiple=True, metavar="HEAD",
             shell_complete=head_names, default_text="up to two, chosen automatically")  # fmt: skip
     @option("--no-standby", is_flag=True, help="Do not fail over.")
-    @option("--copies", field=requests.NewSet.copies, type=click.IntRange(1, COPIES_MAX),
+    @option("--copies", field=requests.AddStoreSet.copies, type=click.IntRange(1, COPIES_MAX),
             metavar="N", default=2, show_default=True)  # fmt: skip
-    @option("--thin", field=requests.NewSet.thin, is_flag=True)
+    @option("--thin", field=requests.AddStoreSet.thin, is_flag=True)
     @wraps(command)
     def with_settings(
         head: str | None,

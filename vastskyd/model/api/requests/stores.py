@@ -13,24 +13,18 @@ class ListStores(Paged):
     """Select the store with this name or id."""
 
 
-class NewSet(ChangeRequest, kw_only=True):
-    """Base of the requests that create a set."""
+class OnHeads(ChangeRequest, kw_only=True):
+    """Base of the requests that choose heads for a store or a set."""
 
-    size_bytes: int
-    """The size of the set's volume: at least 256 MiB, rounded up to a whole MiB."""
     head: str = ""
     """The node that serves it. API: Empty for the suitable head with the fewest volumes."""
     standby: tuple[NodeId, ...] | None = None
     """Heads to fail over to, in order of preference. API: Omit it for up to two suitable heads. An
     empty list disables failover."""
-    copies: int = 2
-    """The number of copies (replicas) of the set's volume."""
-    thin: bool = False
-    """Use thin provisioning for the set's volume."""
 
 
-class CreateStore(NewSet):
-    """Creates an object store with its index and its first set. The job ends when S3 answers."""
+class NewStore(OnHeads, kw_only=True):
+    """Base of the requests that start an object store."""
 
     name: str
     """The store's name. Its volumes are named NAME-index and NAME-set-ID."""
@@ -38,17 +32,38 @@ class CreateStore(NewSet):
     """The floating IP address of the S3 endpoint, with its prefix length, such as `192.0.2.20/24`.
     The store's heads need an interface in that network."""
     index_url: str = ""
-    """The postgresql:// URL of an empty database to use as the index, instead of a volume."""
-    index_size_bytes: int = 0
-    """The size of the index volume. API: 0 for a fiftieth of the set, from 512 MiB to 64 GiB."""
+    """The postgresql:// URL of a database to use as the index, instead of a volume."""
     locations: int = 1
-    """The number of racks that receive each file. One set is created for each, on the head and on
-    standby heads in other racks."""
+    """The number of racks that receive each file. It needs as many sets, which are served by the
+    head and by standby heads in other racks."""
     dns_names: tuple[str, ...] = ()
     """A DNS name of the floating address, for the TLS certificate."""
 
     def __repr__(self) -> str:
-        return f"CreateStore(name={self.name!r})"
+        return f"{type(self).__name__}(name={self.name!r})"
+
+
+class CreateStore(NewStore, kw_only=True):
+    """Creates an object store with its index and its first set. The job ends when S3 answers."""
+
+    size_bytes: int
+    """The size of the set's volume: at least 128 MiB, rounded up to a whole MiB."""
+    copies: int = 2
+    """The number of copies (replicas) of the set's volume. The index gets three if they fit."""
+    thin: bool = False
+    """Use thin provisioning for the set's volume."""
+    index_size_bytes: int = 0
+    """The size of the index volume. API: 0 for a fiftieth of the set, from 512 MiB to 64 GiB."""
+
+
+class AdoptStore(NewStore, kw_only=True):
+    """Starts an object store on restored or cloned volumes, which must be detached and are renamed.
+    It has a new CA and no keys."""
+
+    index: str = ""
+    """The volume that has the index. API: Empty with `index_url`."""
+    sets: tuple[str, ...]
+    """A set as ID=VOLUME, with the id that it had in the original store."""
 
 
 class StoreRequest(ChangeRequest):
@@ -103,11 +118,17 @@ class RemoveStoreKey(StoreRequest):
     """The key's name or id."""
 
 
-class AddStoreSet(NewSet):
+class AddStoreSet(OnHeads, kw_only=True):
     """Adds a set to an object store. Existing files are not moved."""
 
     store: str
     """The store's name or id."""
+    size_bytes: int
+    """The size of the set's volume: at least 128 MiB, rounded up to a whole MiB."""
+    copies: int = 2
+    """The number of copies (replicas) of the set's volume."""
+    thin: bool = False
+    """Use thin provisioning for the set's volume."""
     weight: int = WEIGHT_DEFAULT
     """The set's share of new files, from 0 to 1000000."""
 

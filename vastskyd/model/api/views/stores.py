@@ -42,7 +42,7 @@ class StorePartView(Record):
     standby: tuple[NodeId, ...]
     """The other heads that can take over, in order of preference."""
     rack: str
-    """The head's rack."""
+    """For a set, its location: the rack of its first head, or else that head's name."""
     state: ServiceState
     """Whether its gateway answers, as in ServiceView."""
     message: str

@@ -1,0 +1,46 @@
+"""Refuses the volume requests that would damage an object store."""
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.stores import Store, store_of
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import VolumeId
+
+_REFUSED = (
+    requests.DeleteVolume,
+    requests.RenameVolume,
+    requests.StopServing,
+    requests.ServeVolume,
+    requests.ServeMount,
+    requests.ShareVolume,
+)
+
+
+def check_stores(context: PlanningContext, request: requests.ChangeRequest) -> None:
+    if not isinstance(request, (*_REFUSED, requests.RollBackVolume)):
+        return
+    records, text = context.records, request.volume
+    volume = records.volumes.get(VolumeId(text)) or records.volume_named(text)
+    store = None if volume is None else store_of(records, volume)
+    if volume is None or store is None:
+        return
+    if not isinstance(request, requests.RollBackVolume):
+        raise belongs_to(store, volume)
+    if attached := [each.name for each in store.volumes(records) if each.user_attachment()]:
+        raise ConflictError(
+            f"volume {volume.name} belongs to object store {store.name}, which loses objects unless"
+            " all its volumes are rolled back together",
+            hint=f"detach {', '.join(attached)}; then roll back the index, and each set to a"
+            " snapshot from the hour after the index's",
+        )
+
+
+def belongs_to(store: Store, volume: Volume) -> ConflictError:
+    own = store.set_on(volume.id)
+    removal = f"delete {store.name}" if own is None else f"set remove {store.name} {own.id}"
+    return ConflictError(
+        f"volume {volume.name} belongs to object store {store.name}",
+        hint=f"`vastskyctl volume detach {volume.name}` stops it, and `vastskyctl objects"
+        f" {removal}` deletes it",
+    )

@@ -1,0 +1,71 @@
+"""Reconciles the settings of object stores with the volumes that a rebuild has found.
+
+They can disagree if the disks of an index volume were offline when a set was added or removed.
+"""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.manager.state.stores import Store, part_of, store_with_id
+from vastskyd.model.cluster.records import Volume, VolumeState
+from vastskyd.model.cluster.stores import StoreSet
+
+
+def settle_stores(records: Transaction) -> Iterator[str]:
+    """Yields notes for the user."""
+    for store_id, ids in sorted(records.indexes.store_parts.items()):
+        volumes = sorted((records.volumes[each] for each in ids), key=_number)
+        store = store_with_id(records, store_id)
+        if store is None:
+            names = ", ".join(each.name for each in volumes)
+            yield f"the index volume of the object store on {names} was not found"
+            continue
+        for volume in volumes:
+            if volume.id != store.id and store.set_on(volume.id) is None:
+                store, note = _settle_unlisted(records, store, volume)
+                yield note
+        yield from _notes(records, store)
+
+
+def _number(volume: Volume) -> int:
+    part = part_of(volume)
+    return 0 if part is None else part.number
+
+
+def _settle_unlisted(records: Transaction, store: Store, volume: Volume) -> tuple[Store, str]:
+    number, settings = _number(volume), store.settings
+    if number <= settings.last_set:
+        records.put(msgspec.structs.replace(volume, serving=None))
+        return store, f"volume {volume.name} is a removed set of {store.name}, and can be deleted"
+    head = next(iter(volume.standby), None)
+    node = None if head is None else records.nodes.get(head)
+    location = (node.rack if node else "") or head or ""
+    found = StoreSet(id=number, volume=volume.id, location=location, joining=True)
+    settings = msgspec.structs.replace(settings, sets=(*settings.sets, found), last_set=number)
+    records.put(msgspec.structs.replace(store.index, store=settings))
+    note = f"the settings of object store {store.name} lacked set {number}; check its access keys"
+    return Store(records.volumes[store.id], settings), note
+
+
+def _notes(records: Transaction, store: Store) -> Iterator[str]:
+    if store.settings.deleting:
+        again = f"vastskyctl objects delete {store.name}"
+        yield f"object store {store.name} was being deleted; repeat `{again}`"
+        return
+    for each in store.settings.sets:
+        what = f"set {each.id} of object store {store.name}"
+        if each.deleting:
+            again = f"vastskyctl objects set remove {store.name} {each.id}"
+            yield f"{what} was being removed; repeat `{again}`"
+        elif each.volume not in records.volumes:
+            yield f"the volume of {what} was not found"
+    for volume in store.volumes(records):
+        own = store.set_on(volume.id)
+        is_stopped = volume.state is VolumeState.AVAILABLE and not volume.attachment
+        if is_stopped and not (own and own.deleting):
+            yield (
+                f"volume {volume.name} of object store {store.name} is detached; start it with"
+                f" `vastskyctl volume attach {volume.name} {next(iter(volume.standby), 'HEAD')}`"
+            )

@@ -1,0 +1,107 @@
+"""Deletes the volumes of drained sets and of deleted object stores.
+
+Only a flag in the store's settings deletes a volume. One that the settings merely lack is kept,
+because they can be outdated after a rebuild of the manager's database.
+"""
+
+import msgspec
+
+from vastskyd.manager.rules.attachment import detach
+from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.store_status import current_report
+from vastskyd.manager.state.stores import (
+    Store,
+    all_stores,
+    head_of,
+    put_set,
+    put_settings,
+    store_with_id,
+)
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.stores import StoreSet
+from vastskyd.model.errors import ConflictError, VastskyError
+
+
+def drain_job(context: PlanningContext, store: Store, old: StoreSet) -> Job:
+    for job in context.running_jobs(JobKind.DRAIN, subject=old.volume):
+        return job
+    volume = context.records.volumes.get(old.volume)
+    return context.start_job(JobKind.DRAIN, old.volume, volume.name if volume else store.name)
+
+
+def begin_set_deletion(context: PlanningContext, store: Store, old: StoreSet) -> Job:
+    """Takes the set from the gateways, and starts detaching its volume."""
+    put_set(context, store, old, draining=True, deleting=True)
+    if (volume := context.records.volumes.get(old.volume)) is not None:
+        begin_deletion(context, volume)
+    return drain_job(context, store, old)
+
+
+def begin_deletion(context: PlanningContext, volume: Volume) -> None:
+    for job in context.running_jobs(JobKind.STORE, subject=volume.id):
+        context.fail_job(job, ConflictError(f"{job.about} is being deleted"))
+    if volume.user_attachment() is not None:
+        detach(context, volume)
+
+
+def follow_removals(context: PlanningContext) -> None:
+    for store in all_stores(context.records):
+        if store.settings.deleting:
+            for job in context.running_jobs(JobKind.DELETE, subject=store.id):
+                _delete_store(context, store, job)
+            continue
+        for each in store.settings.sets:
+            if each.draining:
+                _follow_drain(context, store_with_id(context.records, store.id) or store, each)
+
+
+def _follow_drain(context: PlanningContext, store: Store, old: StoreSet) -> None:
+    volume = context.records.volumes.get(old.volume)
+    if old.deleting:
+        for job in context.running_jobs(JobKind.DRAIN, subject=old.volume):
+            _delete_set(context, store, old, job)
+    elif volume is not None and (report := current_report(context, volume)) is not None:
+        job, head = drain_job(context, store, old), head_of(volume)
+        if report.undrained_bytes > job.total_bytes:
+            context.records.put(msgspec.structs.replace(job, total_bytes=report.undrained_bytes))
+        # An earlier drain that was cancelled had the same settings, but an earlier revision.
+        if report.drained and head is not None and context.node_status[head].current:
+            begin_set_deletion(context, store, old)
+
+
+def _delete_set(context: PlanningContext, store: Store, old: StoreSet, job: Job) -> None:
+    volume = context.records.volumes.get(old.volume)
+    again = f"vastskyctl objects set remove {store.name} {old.id}"
+    if volume is not None and not _delete(context, [volume], job, again):
+        return
+    sets = tuple(each for each in store.settings.sets if each.id != old.id)
+    put_settings(context, store, sets=sets)
+    message = f"set {old.id} of object store {store.name} is removed"
+    context.event(Severity.INFO, "store-set-removed", store.id, message)
+    context.end_job(job, message)
+
+
+def _delete_store(context: PlanningContext, store: Store, job: Job) -> None:
+    again = f"vastskyctl objects delete {store.name}"
+    if _delete(context, store.volumes(context.records), job, again):
+        message = f"object store {store.name} is deleted"
+        context.event(Severity.INFO, "store-deleted", store.id, message)
+        context.end_job(job, message)
+
+
+def _delete(context: PlanningContext, volumes: list[Volume], job: Job, again: str) -> bool:
+    """Deletes all volumes once they are detached, or fails the job. Returns whether they are."""
+    if any(context.running_jobs(JobKind.DETACH, subject=each.id) for each in volumes):
+        return False
+    try:
+        for volume in volumes:
+            check_detached(context, volume, f"remove the cause, and run `{again}` again")
+            check_no_clones(context, volume)
+    except VastskyError as error:
+        context.fail_job(job, error)
+        return False
+    for volume in volumes:
+        delete_detached(context, volume)
+    return True

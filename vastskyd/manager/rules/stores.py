@@ -1,0 +1,136 @@
+"""Starts the parts of object stores in order, and ends the jobs that create and change them.
+
+The index starts first. A new set gets files only when every running gateway knows it. These rules
+examine all stores in each pass, because one volume's report can change another's record.
+"""
+
+from vastskyd.manager.rules.store_certificates import renew_certificate
+from vastskyd.manager.rules.store_removal import follow_removals
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.services import is_stopped, service_report, service_state
+from vastskyd.manager.state.store_status import awaited_volumes, current_report, is_configured
+from vastskyd.manager.state.stores import (
+    Store,
+    all_stores,
+    head_of,
+    part_name,
+    put_set,
+    put_settings,
+    store_of,
+)
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError, VastskyError
+from vastskyd.model.ids import VolumeId
+
+
+def start_store_job(context: PlanningContext, store: Store, volume: Volume | None = None) -> Job:
+    """Returns the job that ends when the running gateways use the store's settings, and the new set
+    on `volume` accepts files."""
+    subject = store.id if volume is None else volume.id
+    for job in context.running_jobs(JobKind.STORE, subject=subject):
+        return job
+    return context.start_job(JobKind.STORE, subject, store.name if volume is None else volume.name)
+
+
+def follow_stores(context: PlanningContext) -> None:
+    if not context.records.indexes.store_parts:
+        return
+    for store in all_stores(context.records):
+        if not store.settings.deleting:
+            _admit_sets(context, _record_index(context, renew_certificate(context, store)))
+    for job in list(context.records.jobs.values()):
+        if job.state is JobState.RUNNING and job.kind is JobKind.STORE:
+            try:
+                _follow_job(context, job)
+            except VastskyError as error:
+                context.fail_job(job, error)
+    follow_removals(context)
+
+
+def _record_index(context: PlanningContext, store: Store) -> Store:
+    """From now on, no head replaces a missing index with an empty one."""
+    if store.settings.new and is_configured(context, store.index):
+        return put_settings(context, store, new=False)
+    return store
+
+
+def _admit_sets(context: PlanningContext, store: Store) -> None:
+    """A gateway on an unreachable head is not waited for: it answers 503 for an unknown set."""
+    for each in store.settings.sets:
+        volume = context.records.volumes.get(each.volume)
+        if not each.joining or volume is None or not is_configured(context, volume):
+            continue
+        awaited = awaited_volumes(context, store)
+        if not any(service_state(context, other) is ServiceState.SERVING for other in awaited):
+            put_set(context, store, each, joining=False)
+            message = f"set {each.id} of object store {store.name} is ready"
+            context.event(Severity.INFO, "store-set-added", store.id, message)
+            return  # `store` is outdated; the rules run again
+
+
+def job_awaits(context: PlanningContext, store: Store, volume: Volume) -> list[Volume]:
+    """Returns the volumes that the job on `volume` waits for."""
+    awaited = awaited_volumes(context, store)
+    if volume.id == store.id:
+        return awaited
+    # Gateways that have failed must not delay a new set, which may be meant to replace them.
+    serving = [each for each in awaited if service_state(context, each) is ServiceState.SERVING]
+    index = [each for each in awaited if each.id == store.id]
+    return [*index, *([] if is_configured(context, volume) else [volume]), *serving]
+
+
+def _follow_job(context: PlanningContext, job: Job) -> None:
+    """Ends the job, or raises its error. The heads keep trying after the job has failed."""
+    volume = context.records.volumes.get(VolumeId(job.subject))
+    store = None if volume is None else store_of(context.records, volume)
+    own = None if store is None else store.set_on(VolumeId(job.subject))
+    if volume is None or store is None or store.settings.deleting or (own and own.draining):
+        raise ConflictError(f"{job.about} is being deleted")
+    if is_stopped(store.index) and not store.settings.new and own is None:
+        context.end_job(job, f"object store {store.name} is changed, but is stopped")
+        return
+    awaited = job_awaits(context, store, volume)
+    if is_stopped(store.index) or (awaited and awaited[0].id == store.id):
+        _check_progress(context, job, store, store.index)  # the sets fail without it
+    elif awaited:
+        for each in awaited:
+            _check_progress(context, job, store, each)
+    elif own is not None and not own.joining:
+        context.end_job(job, f"set {own.id} of {store.name} is served by {head_of(volume)}")
+    elif own is None and not _is_admitting(context, store):
+        context.end_job(job, f"object store {store.name} is served by {head_of(volume)}")
+
+
+def _is_admitting(context: PlanningContext, store: Store) -> bool:
+    """Returns whether the next round of the rules gives a set its weight."""
+    joining = (context.records.volumes.get(s.volume) for s in store.settings.sets if s.joining)
+    return any(is_configured(context, volume) for volume in filter(None, joining))
+
+
+def _check_progress(context: PlanningContext, job: Job, store: Store, volume: Volume) -> None:
+    what, on = f"{part_name(store, volume)} of {store.name}", volume.user_attachment()
+    if is_stopped(volume):
+        raise ConflictError(
+            f"{what} is stopped: volume {volume.name} is detached",
+            hint=f"to start it: `vastskyctl volume attach {volume.name} HEAD`",
+        )
+    if on is None:
+        return
+    state, report = service_state(context, volume), current_report(context, volume)
+    if state is ServiceState.FAILED and report is not None:
+        raise DeviceError(
+            f"{on.head} cannot serve {what}: {report.problem}",
+            hint=f"the settings are stored, and {on.head} keeps trying; `vastskyctl objects show"
+            f" {store.name}` shows the state",
+        )
+    if service_report(context, volume) is not None and state is not ServiceState.STALLED:
+        return  # the head limits the time of its steps; checking a file system can take long
+    waited_s = context.job_waited_s(job, f"{volume.id} {on.epoch} {state}")
+    if waited_s >= context.policy.attach_timeout_s:
+        raise UnreachableError(
+            f"{what} is not available on {on.head}",
+            hint=f"the settings are stored, and take effect on {on.head} when it is;"
+            f" `vastskyctl objects show {store.name}` shows the cause",
+        )
