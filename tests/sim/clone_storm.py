@@ -4,12 +4,11 @@ import asyncio
 import random
 from functools import partial
 
-from tests.sim.storm import CALM_S, GRAINS, LIMIT_S, NAMES, Storm, carry_out
+from tests.sim.storm import CALM_S, GRAINS, NAMES, Storm, carry_out
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator import loop
 
 CLONES = ("a", "b")
 
@@ -98,16 +97,4 @@ class CloneStorm(Storm):
         return not self.cluster.owner(name)
 
 
-def run(seed: int, trace: list[str] | None = None) -> None:
-    """Raises what went wrong. `trace` is filled with what happened."""
-
-    async def main() -> None:
-        storm = CloneStorm(seed)
-        storm.world.tracing = trace is not None
-        try:
-            await storm.run()
-        finally:
-            if trace is not None:
-                trace.extend(storm.world.trace)
-
-    loop.run(main(), LIMIT_S)
+run = CloneStorm.run_seed

@@ -3,11 +3,10 @@
 import asyncio
 import contextlib
 
-from tests.sim.storm import CALM_S, LIMIT_S, NAMES, STORM_S, Storm
+from tests.sim.storm import CALM_S, NAMES, STORM_S, Storm
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
-from vastskyd.simulator import loop
 
 
 class LossyStorm(Storm):
@@ -66,16 +65,4 @@ class LossyStorm(Storm):
                 await self.cluster.delete(volume.name)
 
 
-def run(seed: int, trace: list[str] | None = None) -> None:
-    """Raises what went wrong. `trace` is filled with what happened."""
-
-    async def main() -> None:
-        storm = LossyStorm(seed)
-        storm.world.tracing = trace is not None
-        try:
-            await storm.run()
-        finally:
-            if trace is not None:
-                trace.extend(storm.world.trace)
-
-    loop.run(main(), LIMIT_S)
+run = LossyStorm.run_seed

@@ -10,11 +10,10 @@ import random
 
 from tests.sim.cross.scenario import IQN
 from tests.sim.served import OTHER_UNIT, UNIT, WITH_UNITS
-from tests.sim.storm import CALM_S, LIMIT_S, NAMES, Storm
+from tests.sim.storm import CALM_S, NAMES, Storm
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.record import Record
-from vastskyd.simulator import loop
 
 _ADDRESSES = ("", "192.0.2.10/24", "192.0.2.11/24")
 
@@ -74,16 +73,4 @@ def _next_request(rng: random.Random, name: str) -> Record:
     )
 
 
-def run(seed: int, trace: list[str] | None = None) -> None:
-    """Raises what went wrong. `trace` is filled with what happened."""
-
-    async def main() -> None:
-        storm = ServedStorm(seed)
-        storm.world.tracing = trace is not None
-        try:
-            await storm.run()
-        finally:
-            if trace is not None:
-                trace.extend(storm.world.trace)
-
-    loop.run(main(), LIMIT_S)
+run = ServedStorm.run_seed

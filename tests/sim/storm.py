@@ -83,6 +83,21 @@ class Storm:
     async def _mend(self) -> None:
         """What somebody does when the weather has cleared."""
 
+    @classmethod
+    def run_seed(cls, seed: int, trace: list[str] | None = None) -> None:
+        """Runs one storm, and raises its failure. `trace` receives its events."""
+
+        async def main() -> None:
+            storm = cls(seed)
+            storm.world.tracing = trace is not None
+            try:
+                await storm.run()
+            finally:
+                if trace is not None:
+                    trace.extend(storm.world.trace)
+
+        loop.run(main(), LIMIT_S)
+
     async def run(self) -> None:
         await self.cluster.enrol_all()
         with Invariants(self.cluster).faults.during():
@@ -327,16 +342,4 @@ def _snapshot_request(cluster: SimCluster, rng: random.Random, name: str) -> Rec
     return requests.CreateSnapshot(volume=name, name=f"s{rng.randrange(1000)}")
 
 
-def run(seed: int, trace: list[str] | None = None) -> None:
-    """Raises what went wrong. `trace` is filled with what happened."""
-
-    async def main() -> None:
-        storm = Storm(seed)
-        storm.world.tracing = trace is not None
-        try:
-            await storm.run()
-        finally:
-            if trace is not None:
-                trace.extend(storm.world.trace)
-
-    loop.run(main(), LIMIT_S)
+run = Storm.run_seed
