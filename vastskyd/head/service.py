@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Container, Mapping
 
 import msgspec
 
@@ -178,18 +178,7 @@ class HeadRole:
             if self._server.has_unguided_addresses():
                 self._server.look_unguided(await self._observer.look())
             return HeadReportedState(), 0
-        if desired is not self._desired or self._acts or self._background:
-            self._forget(desired)
-            self._desired = desired
-        if self._is_first_look:
-            # Left by an earlier vastskyd that was killed. Incomplete arrays with legs are observed.
-            self._start("arrays without legs", self._kernel.md.discard_incomplete)
-            self._is_first_look = False
-        busy = {v: act for v, act in self._acts.items() if not act.task.done()}
-        self._acts = busy.copy()
-        self._background = {
-            what: task for what, task in self._background.items() if not task.done()
-        }
+        busy = self._begin_pass(desired)
         observed = await self._observer.look()
         self._copies = (
             any(array.sync_total_bytes for array in observed.arrays.values())
@@ -207,6 +196,44 @@ class HeadRole:
         ):
             self._settled = settled
             return settled.report, revision
+        plans = await self._act_on(desired, observed, busy, revision)
+        statuses = {}
+        for volume, plan in plans.items():
+            if plan.status is not None:
+                statuses[volume] = self._scrubber.add_progress(
+                    await self._resyncs.add_counts(plan.status)
+                )
+        decided = min([revision, *(act.revision for act in busy.values())])
+        report = self._report(desired, statuses)
+        foreign = observed.stale_devices or not plans.keys() >= set(observed.volume_ids())
+        if self._rests and not foreign and all(_is_done(plan) for plan in plans.values()):
+            self._settled = _Settled(desired, observed, report)
+        return report, decided
+
+    def _begin_pass(self, desired: HeadDesiredState) -> dict[VolumeId, _Act]:
+        """Forgets finished work, and returns the actions that are still running."""
+        if desired is not self._desired or self._acts or self._background:
+            self._forget(desired)
+            self._desired = desired
+        if self._is_first_look:
+            # Left by an earlier vastskyd that was killed. Incomplete arrays with legs are observed.
+            self._start("arrays without legs", self._kernel.md.discard_incomplete)
+            self._is_first_look = False
+        busy = {v: act for v, act in self._acts.items() if not act.task.done()}
+        self._acts = busy.copy()
+        self._background = {
+            what: task for what, task in self._background.items() if not task.done()
+        }
+        return busy
+
+    async def _act_on(
+        self,
+        desired: HeadDesiredState,
+        observed: ObservedDevices,
+        busy: Container[VolumeId],
+        revision: int,
+    ) -> Mapping[VolumeId, Plan]:
+        """Plans every volume and starts its next actions. Returns the plans."""
         seen = self._monitor.look(observed, desired, self._clock.monotonic_s())
         for device in seen.cut:
             self._cut(device)
@@ -221,18 +248,7 @@ class HeadRole:
         self._clear_orphans(desired, observed, seen.failures, revision)
         await self._set_rates(desired, observed)
         self._scrubber.look(desired, observed)
-        statuses = {}
-        for volume, plan in plans.items():
-            if plan.status is not None:
-                statuses[volume] = self._scrubber.add_progress(
-                    await self._resyncs.add_counts(plan.status)
-                )
-        decided = min([revision, *(act.revision for act in busy.values())])
-        report = self._report(desired, statuses)
-        foreign = observed.stale_devices or not plans.keys() >= set(observed.volume_ids())
-        if self._rests and not foreign and all(_is_done(plan) for plan in plans.values()):
-            self._settled = _Settled(desired, observed, report)
-        return report, decided
+        return plans
 
     def _report(
         self, desired: HeadDesiredState, statuses: Mapping[VolumeId, VolumeStatus]

@@ -151,38 +151,46 @@ class ClusterNode:
             ports.backups, ports.kernel.pools, ports.clock, partial(self._agent.wake, "backups")
         )
         if Role.STORAGE in identity.roles or Role.HEAD in identity.roles:
-            # A head exports the sources of clones, even if it has no cluster disks.
-            has_disks = Role.STORAGE in identity.roles
-            self._storage = StorageRole(
-                identity.cluster,
-                identity.cluster_name,
-                ports.kernel,
-                ports.exports,
-                ports.disks if has_disks else NoDisks(),
-                ports.smart,
-                ports.clock,
-                tuning.smart_interval_s,
-                partial(self._agent.wake, "storage"),
-                tuning.auto_enroll,
-                tuning.wipe_chunk_bytes,
-            )
-            self._agent.add_service("storage", self._storage)
-            self._agent.add_loop("export servers", self._storage.follow_servers)
+            self._storage = self._add_storage(ports, tuning)
         if Role.HEAD in identity.roles:
-            self._head = HeadRole(
-                identity.node,
-                identity.addresses,
-                identity.port,
-                ports.kernel,
-                self._peers,
-                ports.clock,
-                tuning.leg_timeout_s,
-                partial(self._agent.wake, "head"),
-                dead_after_s,
-            )
-            self._agent.add_service("backups", self._backups)
-            self._agent.add_service("head", self._head)
-            self._head.set_allowed_units(tuning.allowed_units)
+            self._head = self._add_head(ports, tuning, dead_after_s)
+
+    def _add_storage(self, ports: Ports, tuning: Tuning) -> StorageRole:
+        # A head exports the sources of clones, even if it has no cluster disks.
+        has_disks = Role.STORAGE in self.identity.roles
+        storage = StorageRole(
+            self.identity.cluster,
+            self.identity.cluster_name,
+            ports.kernel,
+            ports.exports,
+            ports.disks if has_disks else NoDisks(),
+            ports.smart,
+            ports.clock,
+            tuning.smart_interval_s,
+            partial(self._agent.wake, "storage"),
+            tuning.auto_enroll,
+            tuning.wipe_chunk_bytes,
+        )
+        self._agent.add_service("storage", storage)
+        self._agent.add_loop("export servers", storage.follow_servers)
+        return storage
+
+    def _add_head(self, ports: Ports, tuning: Tuning, dead_after_s: float) -> HeadRole:
+        head = HeadRole(
+            self.identity.node,
+            self.identity.addresses,
+            self.identity.port,
+            ports.kernel,
+            self._peers,
+            ports.clock,
+            tuning.leg_timeout_s,
+            partial(self._agent.wake, "head"),
+            dead_after_s,
+        )
+        self._agent.add_service("backups", self._backups)
+        self._agent.add_service("head", head)
+        head.set_allowed_units(tuning.allowed_units)
+        return head
 
     def _make_manager(self, ports: Ports, policy: Policy) -> "ManagerSupervisor | None":
         if Role.MANAGER not in self.identity.roles:

@@ -218,22 +218,7 @@ class Host:
         finish_save(bootstrap.tls_directory(config))
         tls = bootstrap.tls_in_use(config, self._credentials)
         kernel = HostKernel(self._calls, tls, identity.node)
-        self._hub = hub = PeerHub(
-            HubOptions(
-                identity=PeerIdentity(
-                    cluster=identity.cluster, node=identity.node, boot_id=kernel.boot_id()
-                ),
-                tls_directory=tls,
-                port=identity.port,
-                admit=self._admit,
-                met=self._met,
-                on_join=self._on_join if Role.MANAGER in identity.roles else None,
-                limits=WireLimits(
-                    heartbeat_s=config.timeouts.heartbeat_s,
-                    dead_after_s=config.timeouts.dead_after_s,
-                ),
-            )
-        )
+        self._hub = hub = self._make_hub(identity, kernel.boot_id(), tls)
         storage = ManagerStorage(identity, config, self._clock, _run)
         ports = Ports(
             kernel=kernel,
@@ -275,6 +260,24 @@ class Host:
             await hub.stop()
             kernel.close()
             storage.close()
+
+    def _make_hub(self, identity: Identity, boot_id: str, tls: Path) -> PeerHub:
+        timeouts = self._config.timeouts
+        return PeerHub(
+            HubOptions(
+                identity=PeerIdentity(
+                    cluster=identity.cluster, node=identity.node, boot_id=boot_id
+                ),
+                tls_directory=tls,
+                port=identity.port,
+                admit=self._admit,
+                met=self._met,
+                on_join=self._on_join if Role.MANAGER in identity.roles else None,
+                limits=WireLimits(
+                    heartbeat_s=timeouts.heartbeat_s, dead_after_s=timeouts.dead_after_s
+                ),
+            )
+        )
 
     def _change_identity(self, identity: Identity) -> None:
         """Records a change of the cluster's managers, which may add or remove this host."""

@@ -92,14 +92,7 @@ def set_(
     if standby or no_standby:
         heads = tuple(NodeId(head) for head in standby)
         changes["standby"] = requests.SetStandby(volume=name, heads=heads)
-    if transport:
-        by = Transport(transport)
-        changes["transport"] = requests.SetVolumeTransport(volume=name, transport=by)
-    if layout:
-        of = Layout(layout)
-        changes["copies"] = requests.SetLayout(volume=name, layout=of, copies=copies or 0)
-    elif copies:
-        changes["copies"] = requests.SetCopies(volume=name, copies=copies)
+    changes |= _leg_changes(name, copies, layout, transport)
     scheduled = every_s is not None or keep is not None
     if (standby and no_standby) or not (changes or scheduled):
         raise click.UsageError(
@@ -110,6 +103,21 @@ def set_(
         if scheduled:
             changes["snapshots"] = _schedule(client, name, every_s, keep)
         _send(client, name, options.apply_each(changes), no_wait=no_wait, as_json=as_json)
+
+
+def _leg_changes(
+    name: str, copies: int | None, layout: str | None, transport: str | None
+) -> dict[str, requests.ChangeRequest]:
+    changes: dict[str, requests.ChangeRequest] = {}
+    if transport:
+        by = Transport(transport)
+        changes["transport"] = requests.SetVolumeTransport(volume=name, transport=by)
+    if layout:
+        of = Layout(layout)
+        changes["copies"] = requests.SetLayout(volume=name, layout=of, copies=copies or 0)
+    elif copies:
+        changes["copies"] = requests.SetCopies(volume=name, copies=copies)
+    return changes
 
 
 def _schedule(
