@@ -59,7 +59,7 @@ def _confirmed_by_head(name: str, found: Share, running: Share) -> _Checked:
         listed = sorted({f"{user.name} (uid {user.uid})" for user in dropped})
         notes.append(
             f"share {name} has lost the users on which they disagree: {', '.join(listed)}; add"
-            f" those that are needed with `vastskyctl share user add {name}`"
+            f" those that are needed with `vastskyctl share user add {name} USER`"
         )
     return msgspec.structs.replace(found, smb=found.smb and running.smb, users=users), (*notes,)
 
