@@ -385,23 +385,12 @@ def _leg_spec(
     is_starting = leg.state is _IN_SYNC and not (
         ready and segment.initialised and node_status.fresh
     )
-    networks = min(len(node.addresses), len(head.addresses)) if ready and not local else 0
-    endpoints = [
-        Endpoint(
-            network=n,
-            address=node.addresses[n],
-            port=_PORTS.get(transport, head.export_port),
-            sector_bytes=volume.sector_bytes,
-            transport=transport,
-        )
-        for n in range(networks)
-    ]
     return LegSpec(
         extent=leg.extent,
         node=node.id,
         state=leg.state,
         local=local and ready,
-        endpoints=tuple(endpoints),
+        endpoints=_endpoints(node, head, volume, transport) if ready and not local else (),
         export_name=export_name(leg.extent, attachment.export_key),
         length_bytes=extent.length_bytes,
         condemned=is_condemned(
@@ -415,6 +404,23 @@ def _leg_spec(
         expected=is_starting and node_status.online and node_status.seen,
         suspect=_is_suspect(context, volume, attachment, segment, node.id),
     )
+
+
+def _endpoints(
+    node: Node, head: Node, volume: Volume, transport: Transport
+) -> tuple[Endpoint, ...]:
+    """Returns the storage host's endpoint in each data network that the head is in too."""
+    endpoints = [
+        Endpoint(
+            network=n,
+            address=node.addresses[n],
+            port=_PORTS.get(transport, head.export_port),
+            sector_bytes=volume.sector_bytes,
+            transport=transport,
+        )
+        for n in range(min(len(node.addresses), len(head.addresses)))
+    ]
+    return tuple(endpoints)
 
 
 def _is_suspect(
