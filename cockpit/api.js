@@ -205,8 +205,8 @@ export async function volumesWithBackups(after = "") {
 
 /** While a head is reading the target, a page is empty but has a `next`. */
 export async function backups({ target, volume, after }) {
-    const [[found, next]] = await query("ListBackups", compact({ limit: ROWS_PER_PAGE, target, volume, after }));
-    return { backups: found, next };
+    const [[page]] = await query("ListBackups", compact({ limit: ROWS_PER_PAGE, target, volume, after }));
+    return page;
 }
 
 export async function runningJobs() {

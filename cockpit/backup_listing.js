@@ -7,7 +7,7 @@ import { redraw } from "./store.js";
 const BACKUPS_PER_STEP = 500;
 
 /** `next` is set if there are more backups than were read. */
-export const listing = { target: "", volume: "", backups: [], next: "", busy: false, error: null };
+export const listing = { target: "", volume: "", backups: [], unreadable: [], next: "", busy: false, error: null };
 
 let generation = 0;
 let jobs = [];
@@ -18,43 +18,46 @@ export function follow(target, volume, jobIds) {
     const hasJobEnded = jobs.some(id => !jobIds.includes(id));
     jobs = jobIds;
     if (target !== listing.target || volume !== listing.volume) {
-        Object.assign(listing, { target, volume, backups: [], next: "" });
-        read([], "");
+        Object.assign(listing, { target, volume, backups: [], unreadable: [], next: "" });
+        read();
     } else if (hasJobEnded) {
-        read([], "");
+        read();
     }
 }
 
 export function close() {
     generation += 1;
     jobs = [];
-    Object.assign(listing, { target: "", volume: "", backups: [], next: "", busy: false, error: null });
+    Object.assign(listing, { target: "", volume: "", backups: [], unreadable: [], next: "", busy: false, error: null });
 }
 
 export function reload() {
     if (listing.target)
-        read([], "");
+        read();
     redraw();
 }
 
 export function readMore() {
-    read(listing.backups, listing.next);
+    read(listing);
     redraw();
 }
 
-async function read(known, after) {
+async function read(known = { backups: [], unreadable: [], next: "" }) {
     const started = ++generation;
     const { target, volume } = listing;
-    const backups = [...known];
+    const [backups, unreadable] = [[...known.backups], [...known.unreadable]];
+    const limit = backups.length + BACKUPS_PER_STEP;
+    let after = known.next;
     let result;
     Object.assign(listing, { busy: true, error: null });
     try {
         do {
             const page = await api.backups({ target, volume, after });
             backups.push(...page.backups);
+            unreadable.push(...page.unreadable);
             after = page.next;
-        } while (after && started === generation && backups.length < known.length + BACKUPS_PER_STEP);
-        result = { backups, next: after };
+        } while (after && started === generation && backups.length < limit);
+        result = { backups, unreadable, next: after };
     } catch (error) {
         result = { error };
     }

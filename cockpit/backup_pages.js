@@ -82,7 +82,7 @@ function statusTable(volumes, showVolume) {
 }
 
 const stateCell = status => h("div", null, badge(backupState(status)),
-    [status.damage, status.failures > 0 && status.error].filter(Boolean).map(each => below(message(each))));
+    [status.damage, status.failures > 0 && status.error, status.prune_error].filter(Boolean).map(each => below(message(each))));
 
 const scheduleCell = status => h("div", null,
     intervalLabel(status.every_s), status.at && ` (${status.at} ${status.time_zone || "UTC"})`,
@@ -129,12 +129,15 @@ export function viewOne({ target, jobs }, { volume = "" }) {
 }
 
 function listingView() {
-    const { backups, next, busy, error } = listing;
+    const { backups, unreadable, next, busy, error } = listing;
     const byVolume = new Map();
     backups.forEach(each => byVolume.set(each.volume_id, [each, ...byVolume.get(each.volume_id) ?? []]));
-    const status = busy ? _("Reading the backups…") : !error && backups.length === 0 && _("No backups yet.");
+    const isEmpty = !error && backups.length + unreadable.length === 0;
+    const status = busy ? _("Reading the backups…") : isEmpty && _("No backups yet.");
     return [
         error && banner("bad", _("The backups could not be read"), errorText(error)),
+        unreadable.map(each =>
+            banner("bad", format(_("The backups of volume $0 could not be read"), each.volume), errorText(each))),
         [...byVolume.values()].map(volumeCard),
         status && h("p", { role: "status", key: "status" }, status),
         next && !busy && h("p", { key: "more" }, button(_("Show more"), readMore)),

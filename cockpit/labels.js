@@ -89,6 +89,7 @@ export const backupState = status => [
     [status.job, _("Running"), "busy"],
     [status.failures, _("Backup failed"), "bad"],
     [status.late, _("Late"), "warning"],
+    [status.prune_error, _("Not pruned"), "warning"],
     [status.last_backup, _("Backed up"), "good"],
     [true, _("Pending"), "plain"],
 ].find(([holds]) => holds).slice(1);

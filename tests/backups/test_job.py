@@ -9,6 +9,7 @@ from threading import Event
 import msgspec
 import pytest
 
+from tests.backups.test_extract_command import extract
 from tests.backups.volume import VOLUME_ID, Volume
 from vastskyd.backups import job
 from vastskyd.backups.restic import Repository
@@ -112,6 +113,32 @@ def test_listing_is_paged_across_volumes(
     assert pages(volume, limit=9, selector="renamed", volume=described(other)) == [["mail@t1"]]
     monkeypatch.setattr(job, "_VOLUMES_PER_PAGE", 1)
     assert [len(page) for page in pages(volume, limit=9)] == [3, 1]
+
+
+@pytest.mark.parametrize(("name", "code"), [("keys", "Denied"), ("config", "Damaged")])
+def test_unreadable_repository_is_reported_once_and_hides_no_other(
+    volume: Volume, empty_repository: Path, name: str, code: str
+) -> None:
+    other = Volume(volume.directory, volume_id=24 * "0").with_repositories(empty_repository)
+    back_up(other, 1, b"x", volume=described(other, "broken"))
+    for device in (1, 2):
+        back_up(volume, device, b"x")
+    path = other.repository / name
+    for file in path.iterdir() if path.is_dir() else [path]:
+        file.unlink()
+    if name == "config":
+        path.write_bytes(bytes(200))
+    first = run(volume, Operation.LIST, limit=1)
+    second = run(volume, Operation.LIST, limit=1, after=first.next)
+    assert [each.name for each in first.backups + second.backups] == ["data@t1", "data@t2"]
+    (unreadable,) = first.unreadable + second.unreadable
+    assert (unreadable.volume, unreadable.volume_id) == ("broken", other.id)
+    assert unreadable.error_code == code
+
+    listed = extract(volume.access.url, "--list")
+    assert listed.exit_code != 0
+    assert "data@t2" in listed.stdout
+    assert f"cannot list the backups of broken ({other.id})" in " ".join(listed.stderr.split())
 
 
 def test_program_takes_its_secrets_from_the_credential(

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from tests.cli.conftest import Run
 from tests.cli.test_terminal import Terminal
-from tests.dbus.fake_backups import CLOUD, FAILING, FIRST, NAS, NIGHTLY, SECOND
+from tests.dbus.fake_backups import CLOUD, FAILING, FIRST, NAS, NIGHTLY, SECOND, UNREADABLE
 from tests.dbus.fake_cluster import VOLUMES, FakeCluster, job
 from vastskyd.cli.commands.backup import schedule
 from vastskyd.cli.main import main
@@ -208,6 +208,27 @@ def test_an_unreachable_target_does_not_hide_the_others(run: Run, cluster: FakeC
     assert msgspec.json.decode(done.stdout, type=views.VolumeBackupList).backups == (FIRST, SECOND)
 
 
+def test_an_unreadable_volume_is_reported_after_the_others(
+    run: Run, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pages = {
+        "": views.VolumeBackupList(backups=(FIRST,), unreadable=(UNREADABLE,), next="2"),
+        "2": views.VolumeBackupList(backups=(SECOND,)),
+    }
+    answer = cluster._answer
+    monkeypatch.setattr(
+        cluster,
+        "_answer",
+        lambda each: pages[each.after] if type(each) is requests.ListBackups else answer(each),
+    )
+    done = run("backup", "list")
+    assert done.exit_code != 0
+    assert [line.split()[0] for line in done.stdout.splitlines()[1:]] == [FIRST.name, SECOND.name]
+    assert "backups of mail (v2) on nas: it is damaged" in done.stderr
+    found = msgspec.json.decode(run("backup", "list", "--json").stdout, type=views.VolumeBackupList)
+    assert (found.backups, found.unreadable) == ((FIRST, SECOND), (UNREADABLE,))
+
+
 def test_volumes_with_the_same_name_are_told_apart(run: Run, cluster: FakeCluster) -> None:
     cluster.backups = (FIRST, replace(SECOND, volume_id="v9"))
     lines = run("backups").stdout.splitlines()
@@ -224,6 +245,11 @@ def test_results_are_shown_with_the_volume(run: Run, cluster: FakeCluster) -> No
     text = run("volume", "show", "data").stdout
     assert re.search(r"^Backup to cloud +failed.*the bucket is full", text, re.M)
     assert re.search(rf"^Backup to nas +ok; last {SECOND.name}; next ", text, re.M)
+    cluster.volumes = (replace(VOLUMES[0], backups=(replace(NIGHTLY, prune_error="read-only"),)),)
+    text = run("backup", "status").stdout
+    assert re.search(
+        r"^data +nas +unpruned .*data to nas: not pruned: read-only", text, re.M | re.S
+    )
 
 
 def test_completion(cluster: FakeCluster) -> None:

@@ -12,6 +12,7 @@ from vastskyd.dbus.variants import clean_text
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
+from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.serving import ServiceKind, ServiceState
@@ -61,6 +62,7 @@ class ScriptedCluster:
         self.stores = (fake_cluster.STORE,)
         self.targets = (fake_backups.NAS,)
         self.backups: tuple[views.VolumeBackup, ...] = (fake_backups.FIRST, fake_backups.SECOND)
+        self.unreadable: tuple[UnreadableVolume, ...] = ()
         self.view = fake_cluster.VIEW
         self.ended: Job | None = None
         self.refusals: dict[str, VastskyError] = {}
@@ -88,7 +90,8 @@ class ScriptedCluster:
                 if name in self.refusals:
                     raise self.refusals[name]
                 backups, more = page(self.backups, lambda each: each.id, request)
-                return views.VolumeBackupList(backups=backups, next=more)
+                unreadable = () if request.after else self.unreadable
+                return views.VolumeBackupList(backups=backups, unreadable=unreadable, next=more)
             case requests.ListEvents(after=after, limit=limit):
                 events = tuple(each for each in self.events if each.number > after)
                 return views.EventList(events=events[-limit:])

@@ -7,7 +7,7 @@ from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
 from tests.cockpit.scripted_cluster import ScriptedCluster
 from tests.cockpit.test_flows import create
-from tests.dbus.fake_backups import FIRST
+from tests.dbus.fake_backups import FIRST, UNREADABLE
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import InvalidError, NoSpaceError, UnreachableError
 from vastskyd.simulator.live.host import SimulatedHost
@@ -132,6 +132,7 @@ def test_credentials_reach_the_daemon_but_not_the_command(show: Show) -> None:
 def test_the_target_is_read_on_request_and_in_steps(show: Show) -> None:
     cluster = ScriptedCluster()
     cluster.backups = tuple(replace(FIRST, name=f"data@{n:04}", id=f"{n:04}") for n in range(700))
+    cluster.unreadable = (UNREADABLE,)
     page = show(cluster).go("backups/nas")
     page.shows("data@0599", "Show more")
 
@@ -142,7 +143,7 @@ def test_the_target_is_read_on_request_and_in_steps(show: Show) -> None:
     page.run("return import('./store.js').then(module => module.refresh())")
     page.until("the page is refreshed", lambda: count(requests.ListBackupTargets) > before)
     page.click("Show more")
-    page.shows("data@0699", "data@0000")
+    page.shows("data@0699", "data@0000", "backups of volume mail could not be read", "is damaged")
     assert count(requests.ListBackups) == 4
     cluster.refusals["nas"] = UnreachableError("the NAS does not answer")
     page.click("Reload backups")

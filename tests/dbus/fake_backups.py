@@ -3,6 +3,7 @@
 import msgspec
 
 from vastskyd.model.api import views
+from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.units import GIB, MIB
 
 NAS = views.BackupTargetView(
@@ -20,6 +21,10 @@ FIRST = views.VolumeBackup(
 SECOND = msgspec.structs.replace(
     FIRST, name="data@20231115-221320", id=64 * "b", added_bytes=12 * MIB, made_s=1.7e9 + 86400,
     scheduled=True, verified_s=0.0,
+)  # fmt: skip
+UNREADABLE = UnreadableVolume(
+    target="nas", volume="mail", volume_id="v2", error_code="Damaged", message="it is damaged",
+    hint="repair it",
 )  # fmt: skip
 NIGHTLY = views.BackupStatus(
     target="nas", every_s=86400.0, at="02:00", time_zone="Europe/Berlin", keep_daily=7,

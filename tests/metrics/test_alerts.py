@@ -220,6 +220,22 @@ def test_failed_and_damaged_backups() -> None:
 
 
 @pytest.mark.long
+def test_backups_that_cannot_be_pruned() -> None:
+    async def body(cluster: SimCluster, recording: Recording) -> None:
+        target = await backups.prepare(cluster, "h2")
+        await cluster.do(backups.BACK_UP)
+        target.prune_error = "the target is append-only"
+        await cluster.do(requests.DeleteBackup(backup=target.backups[0].found.name))
+        await recording.run(17)
+        target.prune_error = ""
+        await cluster.do(backups.BACK_UP)
+        await recording.run(2)
+        recording.check({16.5: {"VastskyBackupPruneFailed"}, 18.5: set()})
+
+    record(body)
+
+
+@pytest.mark.long
 def test_late_backup() -> None:
     async def body(cluster: SimCluster, recording: Recording) -> None:
         target = await backups.prepare(cluster, "h2")

@@ -64,7 +64,8 @@ async def with_scheduled_backup(cluster: SimCluster):
     return target
 
 
-def test_retention_waits_for_a_restore() -> None:
+@pytest.mark.parametrize("is_queued", [False, True])
+def test_retention_waits_for_a_restore(is_queued: bool) -> None:
     async def body(cluster: SimCluster) -> None:
         target = await with_scheduled_backup(cluster)
         expected, name = contents(cluster), target.backups[0].found.name
@@ -72,9 +73,15 @@ def test_retention_waits_for_a_restore() -> None:
         await cluster.create("other", size_bytes=16 * MIB)
         await cluster.attach("other", "n1")
         await write(cluster, *range(GRAINS), volume="other")
-        busy = await start_copying(cluster, requests.CreateBackup(volume="other"))
+        rival = requests.CreateBackup(volume="other")
+        if is_queued:
+            await cluster.do(rival)
+            rival = requests.RestoreBackup(backup="other", name="first", head="n1")
+        busy = await start_copying(cluster, rival)
         target.grain_s = 60
         job = await cluster.start_job(requests.RestoreBackup(backup=name, name="r", head="n1"))
+        await asyncio.sleep(10)
+        assert ("queued" in (await shown(cluster, job)).message) == is_queued
         await skip(cluster, DAY_S)
         await asyncio.sleep(60)
         target.grain_s = 0

@@ -87,6 +87,50 @@ def test_retention_spares_manual_backups_and_checks_rotate_weekly() -> None:
 
 
 @pytest.mark.long
+def test_failed_retention_is_a_problem_until_it_succeeds() -> None:
+    async def body(cluster: SimCluster) -> None:
+        target = await prepare(cluster)
+        target.prune_error = "the target is append-only"
+        await cluster.ask(DAILY)
+        for days in (0, 1, 1, 1):
+            await skip(cluster, days * DAY_S)
+        await cluster.do(BACK_UP)  # which applies no retention
+        assert await problems(cluster) == ["backup-prune-failed"]
+        assert "append-only" in (await status_of(cluster)).prune_error
+        events = (await cluster.ask(requests.ListEvents())).events
+        assert [each.kind for each in events].count("backup-prune-failed") == 1
+        target.prune_error = ""
+        await skip(cluster, DAY_S)
+        assert not await problems(cluster)
+        assert [each.scheduled for each in await listed(cluster)] == [True, False, True]
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_failed_prune_is_repeated_daily_and_its_checks_still_rotate() -> None:
+    async def body(cluster: SimCluster) -> None:
+        target = await prepare(cluster)
+        target.prune_error = "the target is append-only"
+        await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=DAY_S / 2))
+        for days in (0, 7, 0.5, 0.5):
+            await skip(cluster, days * DAY_S)
+        assert await problems(cluster) == ["backup-prune-failed"]
+        assert jobs(cluster, JobKind.PRUNE) == [JobState.FAILED] * 2
+        target.prune_error = ""
+        await cluster.do(BACK_UP)
+        await skip(cluster, 0)
+        assert not await problems(cluster)
+        assert [work.part for work in target.log if work.operation is Operation.MAINTAIN] == [
+            1,
+            2,
+            3,
+        ]
+
+    simulate(body)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("jump_s", [400 * DAY_S, -400 * DAY_S])
 def test_clock_that_jumps_and_returns_neither_suspends_nor_floods(jump_s: float) -> None:
     async def body(cluster: SimCluster) -> None:

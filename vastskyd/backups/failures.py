@@ -91,7 +91,8 @@ _PERMANENT: Final = (
 _DAMAGED: Final = _Cause(
     r"ciphertext verification failed|invalid data returned|contains errors|is damaged|too short"
     r"|not found in (the )?(repository|index)|does not exist|no such file|hash does not match"
-    r"|data seems to be missing|index is not complete|missing from repo|decrypting",
+    r"|data seems to be missing|index is not complete|missing from repo|decrypting"
+    r"|nonce is invalid",
     DamagedError,
     "has damaged or missing data",
     _REPAIR,

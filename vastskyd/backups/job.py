@@ -27,6 +27,7 @@ from vastskyd.model.errors import (
     TEXT_LENGTH_MAX,
     CancelledError,
     ConflictError,
+    DamagedError,
     DeviceError,
     InvalidError,
     NotFoundError,
@@ -169,11 +170,13 @@ class BackupJob:
             expire = partial(self._target.apply_retention, volume.id, keep)
             self._tidy("removing old backups", expire)
 
-    def _tidy(self, activity: str, act: Callable[[], object]) -> None:
-        """Performs a step whose failure does not undo the operation, and becomes a remark."""
+    def _tidy(self, activity: str, act: Callable[[], object], *fatal: type[VastskyError]) -> None:
+        """Performs a step whose failure becomes a remark, unless it is one of the `fatal` ones."""
         self._report(message=activity)
         try:
             act()
+        except fatal:
+            raise
         except VastskyError as error:
             self._set(message=error.message[:TEXT_LENGTH_MAX])
         else:
@@ -250,8 +253,8 @@ class BackupJob:
     def _maintain(self) -> None:
         """Verifies even if the target cannot be pruned, as when it is append-only."""
         self._verify()
-        self._report(message="freeing space")
-        self._target.prune(self._work.selector)
+        prune = partial(self._target.prune, self._work.selector)
+        self._tidy("freeing space", prune, CancelledError, DamagedError)
 
     def _list(self) -> None:
         """A page token is a volume's name and id, and the number of the last backup on the page."""
@@ -261,7 +264,9 @@ class BackupJob:
         page: list[tuple[str, Backup]] = []
         more = ""
         for volume in later[:_VOLUMES_PER_PAGE]:
-            backups = self._target.backups(volume.partition(" ")[2])
+            name, volume_id = volume.split()
+            backups, unreadable = self._target.readable_backups(volume_id, name, self._work.target)
+            self._set(unreadable=(*self._status.unreadable, *unreadable))
             keys = ((f"{volume} {each.number:010} {each.id}", each) for each in backups)
             page += [(key, backup) for key, backup in keys if key > after]
             more = "" if volume == later[-1] else f"{volume} ~"

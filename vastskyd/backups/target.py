@@ -48,15 +48,20 @@ from vastskyd.backups.values import (
 from vastskyd.backups.view import View, open_view
 from vastskyd.backups.write_behind import Write, write_behind
 from vastskyd.model.backup_access import BackupAccess, check_access, target_kind
+from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.errors import (
     DECODE_ERRORS,
+    TEXT_LENGTH_MAX,
     BusyError,
+    CancelledError,
     ConflictError,
     DamagedError,
     DeviceError,
     InvalidError,
     NoSpaceError,
     NotFoundError,
+    UnreachableError,
+    VastskyError,
 )
 from vastskyd.model.ids import is_volume_id, snapshot_name
 from vastskyd.model.record import Record
@@ -127,6 +132,25 @@ class Target:
     def backups(self, volume_id: str) -> list[Backup]:
         """Returns a volume's complete backups, oldest first."""
         return self._listing(volume_id).complete
+
+    def readable_backups(
+        self, volume_id: str, name: str, target: str
+    ) -> tuple[list[Backup], list[UnreadableVolume]]:
+        """Like `backups`, but returns an error that may concern only this volume's repository."""
+        try:
+            return self.backups(volume_id), []
+        except (CancelledError, UnreachableError):
+            raise
+        except VastskyError as error:
+            unreadable = UnreadableVolume(
+                target=target,
+                volume=name,
+                volume_id=volume_id,
+                error_code=error.code,
+                message=error.message[:TEXT_LENGTH_MAX],
+                hint=error.hint[:TEXT_LENGTH_MAX],
+            )
+            return [], [unreadable]
 
     def find(self, name: str) -> Backup:
         """Returns the backup VOLUME@LABEL, or the newest of VOLUME, which is a name or an id.

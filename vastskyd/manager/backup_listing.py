@@ -8,7 +8,14 @@ from vastskyd.model.api.paging import check_limit
 from vastskyd.model.api.requests import ListBackups
 from vastskyd.model.api.views import VolumeBackup, VolumeBackupList
 from vastskyd.model.cluster.backups import BackedUpVolume, Operation, Work, backup_selector
-from vastskyd.model.errors import FailedError, InvalidError, UnreachableError, from_code
+from vastskyd.model.errors import (
+    ConflictError,
+    DeniedError,
+    FailedError,
+    InvalidError,
+    UnreachableError,
+    from_code,
+)
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.protocol.peer_requests import ReadBackups
 from vastskyd.model.state.backup_state import FoundBackup, RunStatus
@@ -33,10 +40,13 @@ async def list_backups(
     if not isinstance(status, RunStatus):
         raise FailedError(f"{heads[0]} has not answered with a list of backups")
     if status.error_code:
-        raise from_code(status.error_code, f"on {heads[0]}: {status.message}", status.hint)
+        # Clients take Denied for a refusal of the caller, and would not ask for other targets.
+        code = ConflictError.code if status.error_code == DeniedError.code else status.error_code
+        raise from_code(code, f"on {heads[0]}: {status.message}", status.hint)
     context = current()
     return VolumeBackupList(
         backups=tuple(_view(context, work.target, each) for each in status.backups),
+        unreadable=status.unreadable,
         next=status.next if status.ended else request.after or _BEFORE_FIRST,
     )
 

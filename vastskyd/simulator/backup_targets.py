@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, Work
+from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, UnreadableVolume, Work
 from vastskyd.model.device_names import SnapshotDeviceName, VolumeDeviceName
 from vastskyd.model.errors import (
     DamagedError,
@@ -43,13 +43,16 @@ class StoredBackup:
 @dataclass
 class FakeTarget:
     """Every operation fails with `error`. Only `hosts` reach the target, if any are named.
-    `damaged` holds volume ids, and `log` the operations that have completed."""
+    Removing backups and freeing space fail with the message `prune_error`, if there is one.
+    `damaged` and `unreadable` hold volume ids, and `log` the operations that have completed."""
 
     password: str
     backups: list[StoredBackup] = field(default_factory=list)
     error: VastskyError | None = None
     hosts: tuple[str, ...] = ()
     damaged: set[str] = field(default_factory=set)
+    unreadable: set[str] = field(default_factory=set)
+    prune_error: str = ""
     grain_s: float = 0.01
     log: list[Work] = field(default_factory=list)
 
@@ -114,6 +117,7 @@ class FakeRun:
                 self._set(volume=self._find(target).volume)
             case Operation.DELETE:
                 target.backups.remove(self._find(target))
+                self._set(message=target.prune_error)
             case Operation.LIST:
                 self._list(target)
             case Operation.VERIFY | Operation.MAINTAIN | Operation.REPAIR:
@@ -141,12 +145,21 @@ class FakeRun:
         )
 
     def _list(self, target: FakeTarget) -> None:
-        keys = {
-            f"{b.volume.name} {b.volume.id} {b.device:010}": b.found for b in self._selected(target)
-        }
+        selected = self._selected(target)
+        readable = [each for each in selected if each.volume.id not in target.unreadable]
+        keys = {f"{b.volume.name} {b.volume.id} {b.device:010}": b.found for b in readable}
         later = sorted(key for key in keys if key > self.work.after)
         page = later[: self.work.limit]
         self._set(backups=tuple(keys[key] for key in page), next=page[-1] if page != later else "")
+        names = {b.volume.id: b.volume.name for b in selected if b.volume.id in target.unreadable}
+        unreadable = (
+            UnreadableVolume(
+                target=self.work.target, volume=name, volume_id=volume_id,
+                error_code=DamagedError.code, message="its repository is damaged", hint="",
+            )
+            for volume_id, name in names.items()
+        )  # fmt: skip
+        self._set(unreadable=() if self.work.after else tuple(unreadable))
 
     async def _verify(self, target: FakeTarget) -> None:
         volume = self._find(target).volume.id
@@ -156,6 +169,8 @@ class FakeRun:
             target.damaged.discard(volume)
         elif volume in target.damaged:
             raise DamagedError(f"a pack file of volume {volume} is damaged")
+        elif self.work.operation is Operation.MAINTAIN:
+            self._set(message=target.prune_error)
 
     @contextmanager
     def _device(self) -> Iterator[Block]:
@@ -196,7 +211,9 @@ class FakeRun:
             target.backups.append(own[work.device])
         self._set(backups=(own[work.device].found,), message="")
         for each in _expired(list(own.values()), work.keep or Keep()):
-            target.backups.remove(each)
+            self._set(message=target.prune_error)
+            if not target.prune_error:
+                target.backups.remove(each)
 
     async def _read(
         self, target: FakeTarget, volume: BackedUpVolume, parent: StoredBackup | None

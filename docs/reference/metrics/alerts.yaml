@@ -162,6 +162,15 @@ groups:
           summary: The backups of volume {{ $labels.volume }} on {{ $labels.target }} are damaged
           description: Run `vastskyctl backup verify {{ $labels.volume }} --from {{ $labels.target }} --repair`, and then create a backup.
 
+      - alert: VastskyBackupPruneFailed
+        expr: vastsky_backup_prune_failed == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The backups of volume {{ $labels.volume }} on {{ $labels.target }} were not pruned
+          description: The target fills up meanwhile. `vastskyctl backup status {{ $labels.volume }}` shows the cause.
+
   - name: vastsky-disks
     rules:
       - alert: VastskyDiskFailed

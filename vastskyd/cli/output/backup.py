@@ -2,9 +2,11 @@
 
 from collections import defaultdict
 
+from vastskyd.cli.exit_codes import print_error
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import format_interval, format_time, paint, print_list
 from vastskyd.model.api import views
+from vastskyd.model.errors import from_code
 from vastskyd.model.units import format_size
 
 KEEP_MEMBERS = (
@@ -49,6 +51,23 @@ def print_backups(found: views.VolumeBackupList) -> None:
         print_table((*_BACKUP_COLUMNS, Column("VOLUME-ID")), rows)
 
 
+def report_unreadable(found: views.VolumeBackupList) -> None:
+    """Prints the error of each volume that could not be listed, and raises the last one."""
+    errors = [
+        from_code(
+            each.error_code,
+            f"cannot list the backups of {each.volume} ({each.volume_id}) on {each.target}:"
+            f" {each.message}",
+            each.hint,
+        )
+        for each in found.unreadable
+    ]
+    for error in errors[:-1]:
+        print_error(error)
+    if errors:
+        raise errors[-1]
+
+
 def _backup_row(backup: views.VolumeBackup) -> tuple[str, ...]:
     return (
         backup.name,
@@ -90,6 +109,7 @@ def state(status: views.BackupStatus) -> str:
         "running": status.job,
         "failed": status.failures,
         "late": status.late,
+        "unpruned": status.prune_error,
         "ok": status.last_backup,
     }
     return next((word for word, holds in facts.items() if holds), "pending")
@@ -98,7 +118,8 @@ def state(status: views.BackupStatus) -> str:
 def _problems(status: views.BackupStatus) -> list[str]:
     times = f" {status.failures} times, last" if status.failures > 1 else ""
     failure = f"failed{times} at {format_time(status.failed_s)}: {status.error}"
-    return [text for text in (status.failures and failure, status.damage) if text]
+    unpruned = status.prune_error and f"not pruned: {status.prune_error}"
+    return [text for text in (status.failures and failure, status.damage, unpruned) if text]
 
 
 def describe_schedule(status: views.BackupStatus) -> str:

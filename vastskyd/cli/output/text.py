@@ -19,7 +19,7 @@ _GAP = 2  # spaces between columns
 _COLOURS = {
     "green": "ok online redundant in-sync done attached available passed serving",
     "yellow": "degraded rebuilding behind joining enrolling draining retiring creating fencing"
-    " attaching detaching unfenced running starting deleting warning unknown late",
+    " attaching detaching unfenced running starting deleting warning unknown late unpruned",
     "red": "critical unreachable failed failing stalled unavailable error damaged",
 }
 _COLOUR_OF = {word: colour for colour, words in _COLOURS.items() for word in words.split()}

@@ -1,6 +1,6 @@
 """Describes what the jobs that work on backup targets are doing, or waiting for."""
 
-from vastskyd.manager.rules.backup_tasks import blocker, own_volume, possible_heads, task_on
+from vastskyd.manager.rules.backup_tasks import blocker, own_volume, possible_heads, rival_on
 from vastskyd.manager.state.backups import run_status
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pool_growth import stall_note
@@ -34,12 +34,13 @@ def run_progress(context: PlanningContext, task: BackupTask) -> tuple[int, str]:
 
 def queue_note(context: PlanningContext, task: BackupTask) -> str:
     """Returns the job that a queued task waits for; empty if it waits for none."""
-    others = (task_on(context, head) for head in possible_heads(context, task))
+    others = (rival_on(context, task, head) for head in possible_heads(context, task))
     other = blocker(context, task) or next(filter(None, others), None)
     if other is None:
         return ""
     job = context.records.jobs[other.id]
-    return f"queued behind job {job.id} ({job.kind} {job.about}) on {other.head}"
+    where = f" on {other.head}" if other.head else ""
+    return f"queued behind job {job.id} ({job.kind} {job.about}){where}"
 
 
 def missing_head(context: PlanningContext, task: BackupTask) -> str:

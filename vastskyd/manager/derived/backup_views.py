@@ -70,6 +70,7 @@ def _status(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Backu
         error=plan.error,
         verified_s=plan.verified_s,
         damage=plan.damage,
+        prune_error=plan.retention_error or plan.prune_error,
     )
 
 
@@ -98,6 +99,12 @@ def _problems(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Ite
         hint = f"repair them: `vastskyctl backup verify {volume.name} --repair`"
         message = f"the backups of volume {volume.name} on {plan.target} are damaged"
         yield problem("backup-damaged", f"{message}: {plan.damage}", hint)
+    if why := plan.retention_error or plan.prune_error:
+        hint = f"try again: `vastskyctl backup create {volume.name} --to {plan.target}`"
+        if plan.retention_error:
+            hint = "check the target; the next scheduled backup tries again"
+        message = f"the backups of volume {volume.name} on {plan.target} were not pruned"
+        yield problem("backup-prune-failed", f"{message}: {why}", hint)
     if plan.failures:
         hint = f"try again: `vastskyctl backup create {volume.name} --to {plan.target}`"
         if plan.schedule is not None:

@@ -29,6 +29,11 @@ BACKUP_FAILURES = Metric(
 BACKUP_DAMAGED = Metric(
     "vastsky_backup_damaged", "Whether a check has found damage on the target", _BACKUP
 )
+BACKUP_PRUNE_FAILED = Metric(
+    "vastsky_backup_prune_failed",
+    "Whether expired backups or unused data were not removed",
+    _BACKUP,
+)
 SERVICE_STATE = Metric(
     "vastsky_service_state",
     "The state of a share, an iSCSI export or mounted services; always 1",
@@ -39,8 +44,8 @@ SERVICE_CLIENTS = Metric(
 )
 
 METRICS = (
-    BACKUP_SUCCESS, BACKUP_ADDED, BACKUP_LATE, BACKUP_FAILURES, BACKUP_DAMAGED, SERVICE_STATE,
-    SERVICE_CLIENTS,
+    BACKUP_SUCCESS, BACKUP_ADDED, BACKUP_LATE, BACKUP_FAILURES, BACKUP_DAMAGED,
+    BACKUP_PRUNE_FAILED, SERVICE_STATE, SERVICE_CLIENTS,
 )  # fmt: skip
 
 _Labels = tuple[str, ...]
@@ -52,7 +57,8 @@ def backup_metrics(look: Callable[[], PlanningContext]) -> Steps:
     for volume_id in sorted(context.records.indexes.scheduled):
         if (volume := context.records.volumes.get(volume_id)) is not None:
             for each in backup_statuses(context, volume):
-                some = unhealthy if each.late or each.failures or each.damage else healthy
+                has_problem = each.late or each.failures or each.damage or each.prune_error
+                some = unhealthy if has_problem else healthy
                 if len(some) < SERIES_MAX:
                     some.append(((volume.name, volume.id, each.target), each))
         if (yield None):
@@ -64,6 +70,7 @@ def backup_metrics(look: Callable[[], PlanningContext]) -> Steps:
     yield Family(BACKUP_LATE, ((labels, each.late) for labels, each in shown))
     yield Family(BACKUP_FAILURES, ((labels, each.failures) for labels, each in shown))
     yield Family(BACKUP_DAMAGED, ((labels, bool(each.damage)) for labels, each in shown))
+    yield Family(BACKUP_PRUNE_FAILED, ((labels, bool(each.prune_error)) for labels, each in shown))
 
 
 def service_metrics(look: Callable[[], PlanningContext]) -> Steps:

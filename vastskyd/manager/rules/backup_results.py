@@ -6,7 +6,7 @@ import msgspec
 
 from vastskyd.manager.rules.restores import create_restored_volume
 from vastskyd.manager.state.backup_times import DAY_S, next_time_s
-from vastskyd.manager.state.backups import plan_of, put_plan, start_task
+from vastskyd.manager.state.backups import pending_restore, plan_of, put_plan, start_task
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.backups import BackupPlan, BackupTarget, BackupTask, Operation, Work
 from vastskyd.model.cluster.records import Severity, Volume
@@ -21,6 +21,7 @@ from vastskyd.model.state.backup_state import FoundBackup, RunStatus
 from vastskyd.model.units import format_size
 
 MAINTAIN_EVERY_S = 7 * DAY_S
+RETRY_PRUNE_S = DAY_S
 CHECK_PARTS = 4
 _ERROR_LENGTH_MAX = 1000
 
@@ -59,8 +60,19 @@ def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -
         message = f"{job.about} on target {work.target}: {error.message}"
         context.event(Severity.ERROR, "backup-damaged", job.subject, message)
     elif work.operation is Operation.MAINTAIN:
-        message = f"the backups of {job.about} on {work.target} were not pruned: {error.message}"
-        context.event(Severity.WARNING, "backup-prune-failed", job.subject, message)
+        _record_pruning(context, task, "prune_error", error.message)
+
+
+def _record_pruning(context: PlanningContext, task: BackupTask, member: str, why: str) -> None:
+    """Stores one of the plan's errors of pruning, or clears it. A repeated one writes no event."""
+    plan, why = _plan(context, task), why[:_ERROR_LENGTH_MAX]
+    if plan is None or why == getattr(plan, member):
+        return
+    _change_plan(context, task, **{member: why})
+    if why:
+        name = context.records.volumes[task.volume].name
+        message = f"the backups of volume {name} on {plan.target} were not pruned: {why}"
+        context.event(Severity.WARNING, "backup-prune-failed", task.volume, message)
 
 
 def record_failure(
@@ -125,9 +137,7 @@ def _opened(context: PlanningContext, task: BackupTask, status: RunStatus) -> No
 def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     work, backup = task.work, _the_backup(status)
     plan = _plan(context, task) or BackupPlan(target=work.target)
-    is_maintenance_due = plan.maintained_s and not (
-        0 <= context.wall_s - plan.maintained_s < MAINTAIN_EVERY_S
-    )
+    is_maintenance_due = _is_maintenance_due(context, plan, work)
     plan = msgspec.structs.replace(
         plan if work.keep is None else _with_next_time(context, plan),
         base=work.device,
@@ -142,10 +152,10 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
     put_plan(context, task.volume, plan)
     message = f"backup {backup.name} is on {work.target}; {format_size(backup.added_bytes)} added"
     context.event(Severity.INFO, "backup-created", task.volume, message)
+    if work.keep is not None and not pending_restore(context, task):  # its lock prevents removal
+        _record_pruning(context, task, "retention_error", status.message)
     if status.message:
-        warning = f"old backups of {backup.volume} stay on {work.target}: {status.message}"
-        context.event(Severity.WARNING, "backup-prune-failed", task.volume, warning)
-        message += f"; {warning}"
+        message += f"; old backups of {backup.volume} stay on {work.target}: {status.message}"
     end_task(context, task, message)
     if is_maintenance_due:
         maintenance = Work(
@@ -157,6 +167,14 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
             parts=CHECK_PARTS,
         )
         start_task(context, maintenance, backup.volume, task.volume)
+
+
+def _is_maintenance_due(context: PlanningContext, plan: BackupPlan, work: Work) -> bool:
+    """A failed prune is repeated after a day, or at once after a manual backup."""
+    if plan.prune_error and work.keep is None:
+        return True
+    every_s = RETRY_PRUNE_S if plan.prune_error else MAINTAIN_EVERY_S
+    return bool(plan.maintained_s) and not 0 <= context.wall_s - plan.maintained_s < every_s
 
 
 def _found(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
@@ -202,6 +220,7 @@ def _deleted(context: PlanningContext, task: BackupTask, status: RunStatus) -> N
         _change_plan(context, owner, base=0, last_backup="", last_success_s=0.0, added_bytes=0)
     message = f"backup {backup.name} is deleted from {task.work.target}"
     context.event(Severity.INFO, "backup-deleted", backup.volume_id, message)
+    _record_pruning(context, owner, "prune_error", status.message)
     if status.message:
         message += f"; its space is not freed yet: {status.message}"
     end_task(context, task, message)
@@ -210,6 +229,10 @@ def _deleted(context: PlanningContext, task: BackupTask, status: RunStatus) -> N
 def _maintained(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     work, plan = task.work, _plan(context, task)
     _change_plan(context, task, checks=0 if plan is None else plan.checks + 1)
+    if status.message:
+        fail_task(context, task, FailedError(f"on {task.head}: {status.message}"))
+        return
+    _record_pruning(context, task, "prune_error", "")
     about = context.records.jobs[task.id].about
     message = f"the backups of {about} on {work.target} are pruned"
     end_task(context, task, f"{message}; part {work.part} of {work.parts} of their data is intact")

@@ -1,8 +1,9 @@
 """Assigns backup tasks to heads, and follows their runs.
 
 A task is queued, then has a head, and gets a run once that head has its devices. It is queued again
-if its volume moves or its head is lost. A head runs one task at a time, and so does each volume's
-repository. Opening a target is short, and does not wait for other tasks.
+if its volume moves or its head is lost. A head runs one restore and one other task at a time. In a
+repository, restores run beside each other and beside a backup, interrupt a check, and go before all
+other tasks. Opening a target is short, and does not wait for other tasks.
 """
 
 import msgspec
@@ -12,8 +13,12 @@ from vastskyd.manager.rules.backup_results import fail_task, record_success, rel
 from vastskyd.manager.rules.backup_snapshots import older_head
 from vastskyd.manager.rules.detached_repair import RepairCheck
 from vastskyd.manager.state.backups import (
+    RESTORE_STEPS,
     knows_backups,
+    may_share_repository,
+    pending_restore,
     plan_of,
+    repository_of,
     run_status,
     tasks_of,
     usable_heads,
@@ -40,7 +45,9 @@ START_TIMEOUT_S = 600.0
 SHUTDOWN_TIMEOUT_S = 120.0
 
 _WITH_DEVICE = (Operation.BACK_UP, Operation.RESTORE)
-_RESTORES = (Operation.FIND, Operation.RESTORE)
+# restic's shared lock suffices for these. The others lock the repository exclusively.
+_SHARING = (*RESTORE_STEPS, Operation.BACK_UP)
+_CHECKS = (Operation.VERIFY, Operation.MAINTAIN)
 _LEAVING = (AttachmentState.DETACHING, AttachmentState.UNFENCED)
 
 
@@ -50,7 +57,7 @@ def follow_backup_tasks(context: PlanningContext) -> None:
         if not task.outcome:
             _follow(context, task)
     queued = [t for t in context.records.backup_tasks.values() if not (t.head or t.outcome)]
-    for task in sorted(queued, key=lambda t: (t.work.operation not in _RESTORES, t.number)):
+    for task in sorted(queued, key=lambda t: (t.work.operation not in RESTORE_STEPS, t.number)):
         if blocker(context, task) is None and (heads := free_heads(context, task)):
             _assign(context, task, heads[0])
 
@@ -63,25 +70,23 @@ def own_volume(context: PlanningContext, task: BackupTask) -> Volume | None:
 # --- the queue ----------------------------------------------------------------------------
 
 
-def _repository(context: PlanningContext, task: BackupTask) -> tuple[str, str]:
-    """Returns the target and the volume, by id if the cluster knows it."""
-    text = task.work.selector.partition("@")[0] or task.volume
-    return task.work.target, context.records.indexes.named.get(text, text)
-
-
 def _active(context: PlanningContext) -> list[BackupTask]:
     tasks = context.records.backup_tasks.values()
     return [task for task in tasks if task.head and task.work.operation is not Operation.OPEN]
 
 
 def blocker(context: PlanningContext, task: BackupTask) -> BackupTask | None:
-    """Returns an active task that uses the same repository, or backs up the same volume."""
-    if task.work.operation is Operation.OPEN:
+    """Returns a task that needs the same repository first, or backs up the same volume."""
+    operation = task.work.operation
+    if operation is Operation.OPEN:
         return None
-    repository = _repository(context, task)
+    if operation not in _SHARING and (restore := pending_restore(context, task)):
+        return restore
     for other in _active(context):
-        both_read = task.work.operation is other.work.operation is Operation.BACK_UP
-        if _repository(context, other) == repository or (both_read and other.volume == task.volume):
+        if operation is other.work.operation is Operation.BACK_UP and other.volume == task.volume:
+            return other
+        can_share = operation in _SHARING and other.work.operation in _SHARING
+        if not can_share and may_share_repository(context, task, other):
             return other
     return None
 
@@ -109,13 +114,20 @@ def possible_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
     ]
 
 
-def task_on(context: PlanningContext, head: NodeId) -> BackupTask | None:
-    return next((task for task in _active(context) if task.head == head), None)
+def rival_on(context: PlanningContext, task: BackupTask, head: NodeId) -> BackupTask | None:
+    """Returns the task that occupies the head's place for restores, or that for other tasks."""
+    if task.work.operation is Operation.OPEN:
+        return None
+    is_restore = task.work.operation in RESTORE_STEPS
+    rivals = (t for t in _active(context) if (t.work.operation in RESTORE_STEPS) == is_restore)
+    return next((other for other in rivals if other.head == head), None)
 
 
 def free_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
-    busy = () if task.work.operation is Operation.OPEN else {t.head for t in _active(context)}
-    return [head for head in possible_heads(context, task) if head not in busy]
+    """Returns the heads that can start the task now, idle ones first."""
+    heads = [head for head in possible_heads(context, task) if not rival_on(context, task, head)]
+    busy = {other.head for other in _active(context)}
+    return sorted(heads, key=busy.__contains__)
 
 
 def _assign(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
@@ -145,6 +157,8 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
         return
     elif status is not None and status.ended and not status.error_code:
         record_success(context, task, status)
+    elif task.work.operation in _CHECKS and pending_restore(context, task):
+        _requeue(context, msgspec.structs.replace(task, runs=0))
     elif _is_interrupted(context, task, task.head):
         _requeue(context, task)
     elif task.run is None:
@@ -269,7 +283,7 @@ def _retention(context: PlanningContext, task: BackupTask, volume: Volume) -> Ke
     if plan is None or plan.schedule is None or plan.damage:
         return Keep()
     for other in context.records.backup_tasks.values():
-        target, source = _repository(context, other)
+        target, source = repository_of(context, other)
         # Before the backup is found, its name may be any former name of the volume.
         may_need = other.work.operation is Operation.FIND or (
             other.work.operation is Operation.RESTORE and source == volume.id

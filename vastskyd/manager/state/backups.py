@@ -10,7 +10,7 @@ from vastskyd.model.cluster.backups import BackupPlan, BackupTarget, BackupTask,
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.errors import InvalidError, NotFoundError
-from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.ids import NodeId, VolumeId, is_volume_id
 from vastskyd.model.state.backup_state import RunStatus
 
 JOB_KINDS = {
@@ -22,6 +22,7 @@ JOB_KINDS = {
     Operation.DELETE: JobKind.PRUNE,
     Operation.MAINTAIN: JobKind.PRUNE,
 }
+RESTORE_STEPS = (Operation.FIND, Operation.RESTORE)
 
 
 def has_readers(volume: Volume) -> bool:
@@ -60,6 +61,31 @@ def backup_in_progress(
 ) -> BackupTask | None:
     tasks = (task for task in tasks_of(context, volume) if task.work.target == target)
     return next((task for task in tasks if task.work.operation is Operation.BACK_UP), None)
+
+
+def repository_of(context: PlanningContext, task: BackupTask) -> tuple[str, str]:
+    """Returns the target and the volume, by id if the cluster knows it."""
+    text = task.work.selector.partition("@")[0] or task.volume
+    return task.work.target, context.records.indexes.named.get(text, text)
+
+
+def may_share_repository(context: PlanningContext, one: BackupTask, other: BackupTask) -> bool:
+    """A restore that is copying knows its repository by id, which any unknown name may stand
+    for."""
+    target, volume = repository_of(context, one)
+    other_target, other_volume = repository_of(context, other)
+    is_copying = Operation.RESTORE in (one.work.operation, other.work.operation)
+    is_unknown = not (is_volume_id(volume) and is_volume_id(other_volume))
+    return target == other_target and (volume == other_volume or (is_copying and is_unknown))
+
+
+def pending_restore(context: PlanningContext, task: BackupTask) -> BackupTask | None:
+    """Returns a queued or running restore from the task's repository."""
+    for other in context.records.backup_tasks.values():
+        is_pending = other.work.operation in RESTORE_STEPS and not other.outcome
+        if is_pending and may_share_repository(context, task, other):
+            return other
+    return None
 
 
 def start_task(

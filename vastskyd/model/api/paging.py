@@ -50,6 +50,7 @@ def check_limit(request: Paged) -> None:
 
 
 def joined(first: R, then: R) -> R:
-    """Concatenates two pages. The list must be the first field of each."""
-    name = first.__struct_fields__[0]
-    return msgspec.structs.replace(then, **{name: getattr(first, name) + getattr(then, name)})
+    """Concatenates the lists of two pages."""
+    fields = msgspec.structs.asdict(first).items()
+    lists = {name: each + getattr(then, name) for name, each in fields if isinstance(each, tuple)}
+    return msgspec.structs.replace(then, **lists)

@@ -7,7 +7,7 @@ from typing import Final
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import JobId, NodeId, VolumeId
-from vastskyd.model.record import Duration, PointInTime, SparseRecord
+from vastskyd.model.record import Duration, PointInTime, Record, SparseRecord
 
 SNAPSHOT_PREFIX: Final = ".backup-"
 """With its thin device id, the name of the snapshot that a head backs up. No user can choose it."""
@@ -97,6 +97,10 @@ class BackupPlan(SparseRecord):
     """The number of completed partial checks, which selects the next part."""
     verified_s: PointInTime = 0.0
     damage: str = ""
+    retention_error: str = ""
+    """Why the last scheduled backup did not remove the expired ones."""
+    prune_error: str = ""
+    """Why unused space was not freed the last time."""
 
 
 class BackupSource(SparseRecord):
@@ -131,6 +135,23 @@ class BackedUpVolume(SparseRecord):
     copies: int = 0
     layout: str = ""
     thin: bool = False
+
+
+class UnreadableVolume(Record):
+    """A volume whose backups could not be listed."""
+
+    target: str
+    """The target's name."""
+    volume: str
+    """The volume's latest name on the target."""
+    volume_id: str
+    """The volume's id, which is also the name of its repository."""
+    error_code: str
+    """The name of the error."""
+    message: str
+    """What has failed."""
+    hint: str
+    """What to do about it."""
 
 
 class Work(SparseRecord):

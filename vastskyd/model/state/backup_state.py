@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from vastskyd.model.cluster.backups import BackedUpVolume, BackupRun, Work
+from vastskyd.model.cluster.backups import BackedUpVolume, BackupRun, UnreadableVolume, Work
 from vastskyd.model.record import PointInTime, SparseRecord
 
 # The files by which vastskyd and the program of a run communicate, in JSON.
@@ -61,6 +61,7 @@ class RunStatus(SparseRecord):
     hint: str = ""
     backups: tuple[FoundBackup, ...] = ()
     """The backups that were listed, or the one that was created, found or deleted."""
+    unreadable: tuple[UnreadableVolume, ...] = ()
     next: str = ""
     """The token of a listing's next page."""
     volume: BackedUpVolume | None = None

@@ -13,7 +13,7 @@ import click
 from vastskyd.cli.commands.backup.access import AccessOptions, access_options
 from vastskyd.cli.commands.backup.arguments import backup_name
 from vastskyd.cli.options import json_option, not_empty, option
-from vastskyd.cli.output.backup import print_backups
+from vastskyd.cli.output.backup import print_backups, report_unreadable
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.watch import print_answer
 from vastskyd.cli.secrets import secret_from
@@ -58,6 +58,7 @@ def extract(
     if list_only and not name:
         found = _list(_open(url, access), url)
         print_answer(lambda: found, print_backups, as_json=as_json)
+        report_unreadable(found)
         return
     if list_only or not name or not file:
         raise click.UsageError("give either a backup and a file, or --list")
@@ -85,10 +86,14 @@ def _open(url: str, access: AccessOptions) -> "Target":
 
 def _list(target: "Target", url: str) -> views.VolumeBackupList:
     volumes = target.volumes()
-    backups = (
-        each for id_ in sorted(volumes, key=volumes.__getitem__) for each in target.backups(id_)
+    read = [
+        target.readable_backups(volume_id, volumes[volume_id], url)
+        for volume_id in sorted(volumes, key=volumes.__getitem__)
+    ]
+    return views.VolumeBackupList(
+        backups=tuple(_view(each, url) for backups, _ in read for each in backups),
+        unreadable=tuple(each for _, unreadable in read for each in unreadable),
     )
-    return views.VolumeBackupList(backups=tuple(_view(each, url) for each in backups))
 
 
 def _view(backup: "Backup", url: str) -> views.VolumeBackup:

@@ -1,6 +1,6 @@
 """Defines `vastskyctl backup`, and its commands that create, list and restore backups."""
 
-from functools import partial
+from functools import partial, reduce
 from typing import TYPE_CHECKING
 
 import click
@@ -32,10 +32,11 @@ from vastskyd.cli.options import (
     option,
     yes_option,
 )
-from vastskyd.cli.output.backup import print_backups, print_statuses
+from vastskyd.cli.output.backup import print_backups, print_statuses, report_unreadable
 from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.model.api import requests, views
+from vastskyd.model.api.paging import joined
 from vastskyd.model.cluster.records import COPIES_MAX
 
 if TYPE_CHECKING:
@@ -82,7 +83,7 @@ def create(
     With --json: Job; JobList for several volumes.
     \f
     The volume's head reads a snapshot, which it keeps as the base of the next backup. A head runs
-    one backup job at a time. After Ctrl-C the job continues; `job cancel` stops it.
+    one backup at a time. After Ctrl-C the job continues; `job cancel` stops it.
     """
     changes = {name: requests.CreateBackup(volume=name, target=target or "") for name in volumes}
     with connect() as client:
@@ -97,7 +98,8 @@ def list_(volume: str | None, target: str | None, as_json: bool) -> None:
     """List the backups of a volume, or of all volumes.
 
     The list is read from the targets, so it includes the backups of deleted volumes and of other
-    clusters. ADDED is the space that a backup added to its target.
+    clusters. ADDED is the space that a backup added to its target. A target or volume that
+    cannot be read is reported after the others are listed, and the command then fails.
 
     \b
     Examples:
@@ -110,19 +112,20 @@ def list_(volume: str | None, target: str | None, as_json: bool) -> None:
         names = (target,) if target else tuple(each.name for each in ask_targets(client).targets)
         batch = Batch(names)
         pages = batch.each(names, partial(_ask_backups, client, volume or ""))
-    found = views.VolumeBackupList(backups=sum(pages.values(), ()))
+    found = reduce(joined, pages.values(), views.VolumeBackupList(backups=()))
     if as_json:
         print_json(found)
     else:
         print_backups(found)
         if not names:
             say("there is no backup target: `vastskyctl backup target add NAME URL`", err=True)
+    report_unreadable(found)
     batch.end("the backups on the other targets are listed")
 
 
-def _ask_backups(client: "Client", volume: str, target: str) -> tuple[views.VolumeBackup, ...]:
+def _ask_backups(client: "Client", volume: str, target: str) -> views.VolumeBackupList:
     request = requests.ListBackups(target=target, volume=volume)
-    return client.ask(request, views.VolumeBackupList).backups
+    return client.ask(request, views.VolumeBackupList)
 
 
 @backup.command()

@@ -1,5 +1,6 @@
 """Defines the views of backup targets, of the backups on them, and of a volume's backup status."""
 
+from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.record import Duration, PointInTime, Record
 
 
@@ -59,6 +60,8 @@ class VolumeBackupList(Record):
 
     backups: tuple[VolumeBackup, ...]
     """The backups, grouped by volume, oldest first."""
+    unreadable: tuple[UnreadableVolume, ...] = ()
+    """The volumes that are missing from `backups`, because their repositories cannot be read."""
     next: str = ""
     """The token of the next page; empty after the last one, and always with `--json`."""
 
@@ -110,3 +113,5 @@ class BackupStatus(Record):
     """When all backups were last verified in full; 0 if never."""
     damage: str = ""
     """The damage that a check has found; empty if there is none."""
+    prune_error: str = ""
+    """Why expired backups were not removed or their space was not freed; empty if they were."""
