@@ -14,7 +14,7 @@ const ngettext = cockpit.ngettext;
 
 const ALPHABET = "abcdefghjkmnpqrstuvwxyz23456789"; // as in vastskyctl
 
-// A credential's `name` is its D-Bus option. `flag` is the option of vastskyctl, which prompts for
+// A credential's `name` is its member on D-Bus. `flag` is the option of vastskyctl, which prompts for
 // the secrets that have none.
 const CA = { name: "ca_certificate", label: _("CA certificate (optional)"), kind: "multiline", flag: "--ca-file" };
 
@@ -97,7 +97,8 @@ export function add(existing = null) {
             object: ROOT, member: "AddBackupTarget", signature: "sss",
             values: [values.name, urlOf(values), values.source === "enter" ? values.password.trim() : generated],
             options: api.compact({
-                ...Object.fromEntries(credentialsOf(values).map(({ name, value }) => [name, value])), replace: Boolean(existing),
+                credentials: Object.fromEntries(credentialsOf(values).map(({ name, value }) => [name, value])),
+                replace: Boolean(existing),
             }),
         }),
         command: values => [

@@ -57,8 +57,13 @@ export async function call(object, member, signature = "", values = [], options 
 function toVariants(options) {
     return Object.fromEntries(Object.entries(options)
         .filter(([, value]) => value !== undefined && value !== null)
-        .map(([name, value]) =>
-            [name, cockpit.variant(signatureOf(value), isRecordList(value) ? value.map(toVariants) : value)]));
+        .map(([name, value]) => [name, cockpit.variant(signatureOf(value), contentOf(value))]));
+}
+
+function contentOf(value) {
+    if (Array.isArray(value))
+        return value.map(contentOf);
+    return typeof value === "object" ? toVariants(value) : value;
 }
 
 const isRecordList = value => Array.isArray(value) && typeof value[0] === "object";
@@ -66,6 +71,8 @@ const isRecordList = value => Array.isArray(value) && typeof value[0] === "objec
 function signatureOf(value) {
     if (Array.isArray(value))
         return isRecordList(value) ? "aa{sv}" : "as";
+    if (typeof value === "object")
+        return "a{sv}";
     if (typeof value === "number")
         return Number.isInteger(value) ? "x" : "d";
     return typeof value === "boolean" ? "b" : "s";

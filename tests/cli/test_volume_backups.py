@@ -15,6 +15,7 @@ from tests.dbus.fake_cluster import VOLUMES, FakeCluster, job
 from vastskyd.cli.commands.backup import schedule
 from vastskyd.cli.main import main
 from vastskyd.model.api import requests, views
+from vastskyd.model.backup_access import BackupCredentials
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.errors import ExistsError, InvalidError, UnreachableError
 
@@ -88,8 +89,8 @@ def test_secrets_come_from_files_and_are_not_printed(
     assert "secret" not in done.stdout + done.stderr
     assert changes(cluster) == [
         requests.AddBackupTarget(
-            name="nas", url="s3:https://host/b", password="secret-word", s3_access_key="ID",
-            s3_secret_key="secret-key", replace=True,
+            name="nas", url="s3:https://host/b", password="secret-word", replace=True,
+            credentials=BackupCredentials(s3_access_key="ID", s3_secret_key="secret-key"),
         )
     ]  # fmt: skip
 
@@ -104,7 +105,8 @@ def test_key_files_are_sent_with_unix_line_endings(
         "--ssh-known-hosts-file", str(tmp_path / "hosts"), typed=key,
     )  # fmt: skip
     assert done.exit_code == 0, done.output
-    assert [(each.ssh_key, each.ssh_known_hosts) for each in changes(cluster)] == [(key, hosts)]
+    expected = BackupCredentials(ssh_key=key, ssh_known_hosts=hosts)
+    assert [each.credentials for each in changes(cluster)] == [expected]
 
 
 def test_a_generated_password_is_shown_once_before_the_job_starts(

@@ -9,6 +9,7 @@ from tests.cockpit.scripted_cluster import ScriptedCluster
 from tests.cockpit.test_flows import create
 from tests.dbus.fake_backups import FIRST, UNREADABLE
 from vastskyd.model.api import requests, views
+from vastskyd.model.backup_access import BackupCredentials
 from vastskyd.model.errors import InvalidError, NoSpaceError, UnreachableError
 from vastskyd.simulator.live.host import SimulatedHost
 
@@ -117,10 +118,12 @@ def test_credentials_reach_the_daemon_but_not_the_command(show: Show) -> None:
         "backup target add nas s3:https://s3.example.com/b --s3-access-key ID --ca-file FILE"
         " --replace",
     )
+    credentials = BackupCredentials(
+        s3_access_key="ID", s3_secret_key="secret-key", ca_certificate="line one\nline two\n"
+    )
     wanted = requests.AddBackupTarget(
-        name="nas", url="s3:https://s3.example.com/b", password="secret-word", s3_access_key="ID",
-        s3_secret_key="secret-key", ca_certificate="line one\nline two\n", replace=True,
-        dry_run=True,
+        name="nas", url="s3:https://s3.example.com/b", password="secret-word",
+        credentials=credentials, replace=True, dry_run=True,
     )  # fmt: skip
     sent = (requests.AddBackupTarget,)
     page.until(

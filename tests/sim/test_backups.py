@@ -28,6 +28,7 @@ from tests.sim.backups import (
 )
 from tests.sim.cluster import SimCluster
 from vastskyd.model.api import requests
+from vastskyd.model.backup_access import BackupCredentials
 from vastskyd.model.cluster.records import VolumeState
 from vastskyd.model.errors import (
     BusyError,
@@ -102,10 +103,12 @@ def test_bad_requests_are_refused_and_secrets_are_not_shown() -> None:
         with pytest.raises(NotFoundError, match="no backup target"):
             await cluster.ask(BACK_UP)
         s3 = add(name="s3", url="s3:https://h/b", password=PASSWORD, idempotency_key="k")
-        s3 = msgspec.structs.replace(s3, s3_access_key="AKIA7", s3_secret_key="hush-hush")
+        key = BackupCredentials(s3_access_key="AKIA7", s3_secret_key="hush-hush")
+        s3 = msgspec.structs.replace(s3, credentials=key)
         job = await cluster.do(s3)
         # The stored digest cannot be used to guess a secret, because it does not depend on one.
-        other = msgspec.structs.replace(s3, password="y", s3_secret_key="z")
+        key = msgspec.structs.replace(key, s3_secret_key="z")
+        other = msgspec.structs.replace(s3, password="y", credentials=key)
         assert (await cluster.start_job(other)).id == job.id
         for request, error in (
             (add(name="../b"), InvalidError),

@@ -28,6 +28,7 @@ from vastskyd.dbus.polkit_actions import Action
 from vastskyd.dbus.variants import members
 from vastskyd.model.api.requests import ChangeRequest, Paged
 from vastskyd.model.errors import BY_CODE
+from vastskyd.model.record import Record
 
 _COMMON_OPTIONS = {
     "dry_run": ChangeRequest,
@@ -137,7 +138,9 @@ def _argument(method: Method, name: str) -> str:
         details = type_text(field.type, name)
         default = f"{field.default:g}" if isinstance(field.default, float) else field.default
         if name in method.option_names:
-            shown = default and not field.required and not isinstance(default, bool | tuple)
+            shown = (
+                default and not field.required and not isinstance(default, bool | tuple | Record)
+            )
             details += f"; option, default {default}" if shown else "; option"
     return item(f"**{escaped(name)}** ({details})", escaped(argument_text(method, name)))
 

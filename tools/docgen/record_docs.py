@@ -63,11 +63,13 @@ def property_records(interface: Interface, prop: Property) -> tuple[type[Record]
 
 
 def all_records() -> tuple[type[Record], ...]:
-    """Returns the records of all answers and properties, sorted by name."""
+    """Returns the records of all options, answers and properties, sorted by name."""
     found: set[type[Record]] = set()
     for interface in INTERFACES:
         for method in interface.methods:
             found.update(answer_records(method))
+            for name in method.option_names:
+                found.update(records_in(members(method.request)[name].type))
         for prop in interface.properties:
             found.update(property_records(interface, prop))
     return tuple(sorted(found, key=lambda record: record.__name__))

@@ -3,6 +3,8 @@
 import re
 from typing import Final
 
+import msgspec
+
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.record import Record
 
@@ -47,23 +49,39 @@ _FILES: Final = {
 }
 
 
-class BackupAccess(Record):
+class BackupCredentials(Record):
+    """What a backup target's server and its client need to authenticate each other."""
+
+    s3_access_key: str = ""
+    """The access key id for S3."""
+    s3_secret_key: str = ""
+    """The secret access key for S3."""
+    s3_region: str = ""
+    """The region of the S3 bucket."""
+    rest_user: str = ""
+    """The user name for a REST server."""
+    rest_password: str = ""
+    """The password for a REST server."""
+    ssh_key: str = ""
+    """The contents of a private key file for SFTP, without a passphrase."""
+    ssh_known_hosts: str = ""
+    """The SFTP server's public keys, in the format of known_hosts."""
+    ca_certificate: str = ""
+    """The CA of an HTTPS server, in PEM format. It replaces the system's CAs."""
+
+    def __repr__(self) -> str:
+        return "BackupCredentials(...)"
+
+    def access(self, url: str, password: str) -> "BackupAccess":
+        return BackupAccess(url=url, password=password, **msgspec.structs.asdict(self))
+
+
+class BackupAccess(BackupCredentials, kw_only=True):
     """Everything that is needed to open a backup target. Only `url` may be shown."""
 
     url: str
     password: str
     """Encrypts the backups."""
-    s3_access_key: str = ""
-    s3_secret_key: str = ""
-    s3_region: str = ""
-    rest_user: str = ""
-    rest_password: str = ""
-    ssh_key: str = ""
-    """The content of a private key file without a passphrase."""
-    ssh_known_hosts: str = ""
-    """The server's public keys, in the format of known_hosts."""
-    ca_certificate: str = ""
-    """In PEM format; replaces the system's certificate authorities."""
 
     def __repr__(self) -> str:
         return f"BackupAccess(url={self.url!r}, ...)"

@@ -23,7 +23,7 @@ from vastskyd.manager.state.backups import (
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.model.api import requests
-from vastskyd.model.backup_access import BackupAccess, check_access
+from vastskyd.model.backup_access import check_access
 from vastskyd.model.cluster.backups import (
     BackedUpVolume,
     BackupPlan,
@@ -69,7 +69,7 @@ _WAIT = "wait for it, or cancel it: `vastskyctl job list --running` shows the jo
 
 def add_target(context: PlanningContext, request: requests.AddBackupTarget) -> Job:
     name, targets = target_name(request.name), context.records.backup_targets
-    access = msgspec.convert(request, BackupAccess, from_attributes=True)
+    access = request.credentials.access(request.url, request.password)
     check_access(access)
     _check_folder(access.url)
     if name in targets and not request.replace:

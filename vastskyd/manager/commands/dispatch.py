@@ -105,8 +105,9 @@ def _digest(request: ChangeRequest) -> str:
     not change it, so a request can be retried after an upgrade."""
     bare = msgspec.structs.replace(request, dry_run=False, idempotency_key="", asked_by="")
     if isinstance(bare, AddBackupTarget):  # the digest is stored, and would allow guessing them
-        secrets = ("password", "s3_secret_key", "rest_password", "ssh_key")
-        bare = msgspec.structs.replace(bare, **dict.fromkeys(secrets, ""))
+        secrets = dict.fromkeys(("s3_secret_key", "rest_password", "ssh_key"), "")
+        credentials = msgspec.structs.replace(bare.credentials, **secrets)
+        bare = msgspec.structs.replace(bare, password="", credentials=credentials)
     if isinstance(bare, PasswordRequest):
         bare = msgspec.structs.replace(bare, password="")
     if isinstance(bare, AddStoreKey):

@@ -9,7 +9,7 @@ import msgspec
 
 from vastskyd.cli.options import option
 from vastskyd.cli.secrets import STDIN, file_option, read_text, secret_from
-from vastskyd.model.backup_access import BackupAccess, check_access, target_kind
+from vastskyd.model.backup_access import BackupCredentials, check_access, target_kind
 
 
 class AccessOptions(msgspec.Struct, frozen=True):
@@ -40,15 +40,14 @@ class AccessOptions(msgspec.Struct, frozen=True):
         if msgspec.structs.astuple(self).count(STDIN) > 1:
             raise click.UsageError("only one option can read standard input")
 
-    def read(self, url: str, password: Callable[[], str]) -> BackupAccess:
-        """Validates the URL and the credentials, and only then asks for the password."""
+    def credentials(self, url: str) -> BackupCredentials:
+        """Reads the credentials, and validates them and the URL."""
         kind = target_kind(url)
         if kind == "s3" and not self.s3_access_key:
             raise click.UsageError("an S3 target needs --s3-access-key")
         if kind == "sftp" and not (self.ssh_key_file and self.ssh_known_hosts_file):
             raise click.UsageError("an SFTP target needs --ssh-key-file and --ssh-known-hosts-file")
-        access = BackupAccess(
-            url=url,
+        credentials = BackupCredentials(
             ssh_key=_text(self.ssh_key_file, "SSH key"),
             ssh_known_hosts=_text(self.ssh_known_hosts_file, "list of known hosts"),
             ca_certificate=_text(self.ca_file, "CA certificate"),
@@ -57,10 +56,9 @@ class AccessOptions(msgspec.Struct, frozen=True):
             s3_secret_key=_secret(self.s3_access_key, self.s3_secret_key_file, "S3 secret key"),
             rest_user=self.rest_user or "",
             rest_password=_secret(self.rest_user, self.rest_password_file, "REST password"),
-            password="-",  # noqa: S106 - replaced below
         )
-        check_access(access)
-        return msgspec.structs.replace(access, password=password())
+        check_access(credentials.access(url, "-"))  # before the password is prompted for
+        return credentials
 
 
 def _text(file: str | None, what: str) -> str:

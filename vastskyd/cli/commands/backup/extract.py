@@ -81,7 +81,8 @@ def _open(url: str, access: AccessOptions) -> "Target":
 
     if ":" not in url.partition("/")[0]:
         url = os.path.abspath(url)
-    return Target(access.read(url, partial(secret_from, access.password_file, "backup password")))
+    credentials = access.credentials(url)
+    return Target(credentials.access(url, secret_from(access.password_file, "backup password")))
 
 
 def _list(target: "Target", url: str) -> views.VolumeBackupList:

@@ -4,7 +4,6 @@ import sys
 from typing import TYPE_CHECKING
 
 import click
-import msgspec
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.backup.access import AccessOptions, access_options
@@ -82,17 +81,16 @@ def add(
         raise click.UsageError("use either --password-file or --generate-password")
     if not (generate_password or access.password_file or sys.stdin.isatty()):
         raise click.UsageError("without a terminal, use --password-file or --generate-password")
-    generated = new_password()
-    found = access.read(
-        url, lambda: generated if generate_password else _password(access, generated, replace)
-    )
+    generated, credentials = new_password(), access.credentials(url)
+    password = generated if generate_password else _password(access, generated, replace)
     request = options.apply(
         requests.AddBackupTarget(
-            name=name, head=head or "", replace=replace, **msgspec.structs.asdict(found)
+            name=name, url=url, password=password, credentials=credentials, head=head or "",
+            replace=replace,
         )
-    )
+    )  # fmt: skip
     with connect() as client:
-        if found.password == generated and not options.dry_run:
+        if password == generated and not options.dry_run:
             # The job continues if this command dies, so the password is shown before it starts.
             check_request(client, request)
             _show_password(generated, err=as_json)

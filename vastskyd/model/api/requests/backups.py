@@ -1,6 +1,7 @@
 """Defines the requests about backup targets, backups and their schedules."""
 
 from vastskyd.model.api.requests.base import ChangeRequest, Paged
+from vastskyd.model.backup_access import BackupCredentials
 from vastskyd.model.record import Duration
 
 
@@ -15,22 +16,8 @@ class AddBackupTarget(ChangeRequest):
     backup."""
     password: str
     """The password that encrypts the backups. No restore is possible without it."""
-    s3_access_key: str = ""
-    """The access key id for S3."""
-    s3_secret_key: str = ""
-    """The secret access key for S3."""
-    s3_region: str = ""
-    """The region of the S3 bucket."""
-    rest_user: str = ""
-    """The user name for a REST server."""
-    rest_password: str = ""
-    """The password for a REST server."""
-    ssh_key: str = ""
-    """The private key for SFTP. API: The contents of the key file."""
-    ssh_known_hosts: str = ""
-    """The SFTP server's public keys. API: The contents of a known_hosts file."""
-    ca_certificate: str = ""
-    """The certificate of the CA that signed the server's certificate. API: In PEM format."""
+    credentials: BackupCredentials = BackupCredentials()
+    """The credentials for the URL's server."""
     head: str = ""
     """The head that opens the target. For a folder, it is also preferred for restores and detached
     volumes. API: Empty for the caller's host if it is a head, or else any head."""
