@@ -2,6 +2,7 @@
 
 import * as api from "./api.js";
 import { commaList, hostLink } from "./components.js";
+import { ApiError } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, repeatOption, shellQuote, size, splitList, timestamp } from "./format.js";
@@ -118,6 +119,8 @@ export const locate = store => openDialog({
     command: ({ bucket, key }) => ["objects", "locate", store.name, `${bucket.trim() || "BUCKET"}/${key || "KEY"}`],
     submit: async ({ bucket, key }) => {
         const versions = await api.locateObject(store.name, bucket.trim(), key);
+        if (versions.length === 0)
+            throw new ApiError("NotFound", _("The bucket has no such object."));
         return table({
             label: _("Versions"), columns: VERSION_COLUMNS, key: ({ version, place }) => `${version.version_id} ${place.set_id}`,
             rows: versions.flatMap(version => version.places.map(place => ({ version, place }))),

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from vastskyd.config.settings import EFFECTS, Config
-from vastskyd.model.cluster import network
+from vastskyd.manager.commands import store_creation
+from vastskyd.model.cluster import network, stores
 from vastskyd.store.etcd import members
 
 TOP = Path(__file__).resolve().parents[1]
@@ -117,5 +118,7 @@ def test_port_table_matches_the_code() -> None:
     config = Config()
     configurable = {config.port, config.xmlrpc.port, config.metrics.port}
     fixed = {value for name, value in vars(network).items() if re.search(r"_PORT(_FIRST)?$", name)}
+    fixed |= {value for name, value in vars(stores).items() if name.endswith("_PORT")}
+    fixed.add(store_creation._PORT_FIRST)
     documented = re.findall(r"^\| (\d+) ", (TOP / "docs/guide/planning.md").read_text(), re.M)
     assert set(map(int, documented)) == {*configurable, *fixed, members.PORT}

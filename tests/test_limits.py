@@ -9,15 +9,18 @@ import pytest
 from vastskyd.cli.commands.cluster.group import token
 from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
 from vastskyd.dbus.call_limits import MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
-from vastskyd.manager.commands import dispatch, join
+from vastskyd.manager.commands import dispatch, join, store_creation
 from vastskyd.manager.state import new_segments
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
 from vastskyd.model.cluster.network import ADDRESSES_MAX
+from vastskyd.model.cluster.object_services import SETS_MAX
 from vastskyd.model.cluster.pools import CLONES_MAX, SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, Layout, LegState
 from vastskyd.model.cluster.shares import NETWORKS_MAX, USERS_MAX
+from vastskyd.model.cluster.store_checks import KEYS_MAX
+from vastskyd.model.cluster.stores import LOCATIONS_MAX
 from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, EXTENTS_MAX
@@ -63,6 +66,10 @@ EXPECTED = {
     "data networks": str(ADDRESSES_MAX),
     "SMB users per share": str(USERS_MAX),
     "NFS networks per share": str(NETWORKS_MAX),
+    "object stores": str(store_creation.STORES_MAX),
+    "sets per object store": str(SETS_MAX),
+    "access keys per object store": str(KEYS_MAX),
+    "locations per object store": str(LOCATIONS_MAX),
     "heads per volume": "1",
     "finished jobs retained": str(JOBS_MAX),
     "events retained": f"{EVENTS_MAX:,}",
@@ -93,7 +100,17 @@ def rows() -> dict[str, list[str]]:
 
 
 def test_limits_match_the_code() -> None:
-    names = {"volume", "snapshot", "share", "SMB user", "node", "rack", "cluster"}
+    names = {
+        "volume",
+        "snapshot",
+        "share",
+        "SMB user",
+        "object store",
+        "access key",
+        "node",
+        "rack",
+        "cluster",
+    }
     assert set(rows()) == {*EXPECTED, *ABOUT, *names}
     assert {name: rows()[name][0] for name in EXPECTED} == EXPECTED
 

@@ -212,7 +212,7 @@ fi
 
 %changelog
 * Fri Dec 25 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
-- Add vastsky-objects, a standalone S3 object store
+- Add S3 object stores, in the cluster or standalone
 - Add a simulated cluster, and a check of each host's prerequisites
 - Fix data loss after an unclean stop and on iSCSI exports
 - Let thin pools grow while a host is down

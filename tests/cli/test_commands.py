@@ -190,6 +190,7 @@ DRY_RUNS = [
     ["share", "set", "data", "--smb"], ["share", "delete", "data"],
     ["share", "user", "remove", "data", "alice"],
     ["objects", "create", "media", "1G", "--address", "192.0.2.20/24"],
+    ["objects", "adopt", "media", "--address", "::1/64", "--index-volume", "i", "--set", "1=s"],
     ["objects", "change", "media", "--locations", "2"], ["objects", "delete", "media"],
     ["objects", "key", "remove", "media", "web"], ["objects", "spread", "media", "--off"],
     ["objects", "set", "add", "media", "1G"], ["objects", "set", "weight", "media", "1", "0"],

@@ -43,6 +43,8 @@ def words(text: str) -> list[str]:
          requests.CreateStore(
              name="media", size_bytes=4 * GIB, address=ADDRESS, head="m1", standby=("s",), copies=3,
              thin=True, locations=2, index_size_bytes=GIB, dns_names=("a", "b"))),
+        (f"adopt media --address {ADDRESS} --index-volume i --set 1=a --set 3=b",
+         requests.AdoptStore(name="media", address=ADDRESS, index="i", sets=("1=a", "3=b"))),
         (f"change media --no-dns-names --index {DATABASE}",
          requests.SetStore(store="media", dns_names=(), index_url=DATABASE)),
         ("set add media 2 G --weight 20 --no-standby",
@@ -74,6 +76,7 @@ def test_usage_errors_send_nothing_and_quote_no_secret(run: Run, cluster: FakeCl
         f"{CREATE} --index postgresql://objects:hunter2@[db/objects",
         f"{CREATE} --index {DATABASE} --index-size 1G",
         f"{CREATE} --index-password-file -",
+        f"adopt media --address {ADDRESS} --set 1=a",
         "change media",
         "key add media alice hunter2",
         "set weight media 0 10",
@@ -178,6 +181,13 @@ def test_listings(run: Run, cluster: FakeCluster) -> None:
     assert {"media-set-1: it is slow", "RPC 192.0.2.20:18800"} <= set(shown)
 
 
+def test_locating_a_missing_object_fails(run: Run, cluster: FakeCluster) -> None:
+    cluster.wrong_answer = views.ObjectVersionList(versions=())
+    done = objects(run, "locate media photos/a")
+    assert (done.exit_code, done.stdout) == (3, "")
+    assert "bucket photos has no object 'a'" in done.stderr
+
+
 def test_show_works_without_statistics(run: Run, cluster: FakeCluster) -> None:
     cluster.refuse = lambda each: (
         UnreachableError("no answer") if isinstance(each, requests.ShowStoreStatistics) else None
@@ -213,10 +223,11 @@ def test_top_once(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_completion(cluster: FakeCluster) -> None:
-    def offered(line: str) -> list[str]:
-        found = ShellComplete(main, {}, "", "").get_completions(["objects", *line.split()], "")
+    def offered(line: str, begun: str = "") -> list[str]:
+        found = ShellComplete(main, {}, "", "").get_completions(["objects", *line.split()], begun)
         return [each.value for each in found]
 
     assert offered("show") == ["media"]
     assert offered("key remove media") == ["web"]
     assert offered("set weight media") == ["1"]
+    assert offered("adopt r --set", "2=da") == ["2=data"]

@@ -1,5 +1,6 @@
 """Tests option descriptions and the released spellings of renamed options."""
 
+import click
 import pytest
 
 from tests.cli.test_commands import _command, _commands
@@ -43,6 +44,14 @@ def test_every_option_is_described(path: tuple[str, ...]) -> None:
     for param in _command(path).params:
         if param.param_type_name == "option":
             assert param.help.partition(" [default")[0].endswith("."), param.name
+
+
+def test_every_integer_fits_a_dbus_message() -> None:
+    for path in _commands(main):
+        for param in _command(path).params:
+            if isinstance(param.type, click.types.IntParamType):
+                bounds = getattr(param.type, "min", None), getattr(param.type, "max", None)
+                assert all(each is not None and abs(each) < 2**63 for each in bounds), (path, param)
 
 
 def test_help_and_dbus_reference_share_the_field_description() -> None:

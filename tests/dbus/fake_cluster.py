@@ -228,6 +228,7 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.RemoveShareUser: JobKind.SHARE,
     requests.DeleteShare: JobKind.DELETE,
     requests.CreateStore: JobKind.STORE,
+    requests.AdoptStore: JobKind.STORE,
     requests.SetStore: JobKind.STORE,
     requests.AddStoreKey: JobKind.STORE,
     requests.RemoveStoreKey: JobKind.STORE,

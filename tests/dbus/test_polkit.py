@@ -85,6 +85,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "CreateVolume", "sta{sv}", ["", 1, {}], "create-volume", {"name": ""}),
     (ROOT, "CreateShare", "stsa{sv}", ["new", 1, "", {}], "manage-shares", {"name": "new"}),
     (ROOT, "CreateStore", "stsa{sv}", ["media", 1, "", {}], *MEDIA),
+    (ROOT, "AdoptStore", "sassa{sv}", ["media", ["1=r"], "", {}], *MEDIA),
     (ROOT, "SetStore", "sa{sv}", ["media", {}], *MEDIA),
     (ROOT, "AddStoreKey", "ssssa{sv}", ["media", "alice", "id", "secret", {}], *MEDIA),
     (ROOT, "RemoveStoreKey", "ssa{sv}", ["media", "alice", {}], *MEDIA),

@@ -17,8 +17,8 @@ _STORE_COLUMNS = (
 )  # fmt: skip
 _PART_COLUMNS = (
     Column("SET"), Column("VOLUME", spare=3), Column("WEIGHT"), Column("HEAD"),
-    Column("STANDBY", spare=6), Column("RACK", spare=5), Column("COPIES"), Column("ITEMS", spare=2),
-    Column("USED", spare=1), Column("SIZE", spare=4), Column("STATE"),
+    Column("STANDBY", spare=6), Column("LOCATION", spare=5), Column("COPIES"),
+    Column("ITEMS", spare=2), Column("USED", spare=1), Column("SIZE", spare=4), Column("STATE"),
 )  # fmt: skip
 _KEY_COLUMNS = (
     Column("KEY"), Column("ID"), Column("ACCESS"), Column("BUCKETS", least=16),

@@ -92,7 +92,7 @@ def add_set(context: PlanningContext, request: requests.AddStoreSet) -> Job:
     if len(store.settings.sets) >= SETS_MAX or store.settings.last_set >= SET_ID_MAX:
         raise ConflictError(
             f"object store {store.name} cannot have more sets; the limit is {SETS_MAX}",
-            hint="grow a set with `vastskyctl volume grow`",
+            hint="grow a set with `vastskyctl volume grow NAME SIZE`",
         )
     _check_size(request.size_bytes, "a set")
     weight = store_checks.set_weight(request.weight)

@@ -38,9 +38,10 @@ def check_stores(context: PlanningContext, request: requests.ChangeRequest) -> N
 
 def belongs_to(store: Store, volume: Volume) -> ConflictError:
     own = store.set_on(volume.id)
-    removal = f"delete {store.name}" if own is None else f"set remove {store.name} {own.id}"
+    removal = f"`vastskyctl objects delete {store.name}`"
+    if own is not None:
+        removal = f"`vastskyctl objects set remove {store.name} {own.id}`"
     return ConflictError(
         f"volume {volume.name} belongs to object store {store.name}",
-        hint=f"`vastskyctl volume detach {volume.name}` stops it, and `vastskyctl objects"
-        f" {removal}` deletes it",
+        hint=f"`vastskyctl volume detach {volume.name}` stops it, and {removal} deletes it",
     )

@@ -16,11 +16,19 @@ from vastskyd.cli.secrets import file_option, secret_from
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import COPIES_MAX
+from vastskyd.model.cluster.stores import LOCATIONS_MAX
 from vastskyd.model.errors import VastskyError
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
+LOCATIONS = click.IntRange(1, LOCATIONS_MAX)
+
+copies_option = option(
+    "--copies", field=requests.AddStoreSet.copies, type=click.IntRange(1, COPIES_MAX), metavar="N",
+    default=2, show_default=True,
+)  # fmt: skip
+thin_option = option("--thin", field=requests.AddStoreSet.thin, is_flag=True)
 store_argument = click.argument("store", callback=not_empty, shell_complete=store_names)
 index_password_option = file_option(
     "--index-password-file",
@@ -28,30 +36,21 @@ index_password_option = file_option(
 )
 
 
-def set_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Adds the options for the members of NewSet, which the command receives as `settings`."""
+def head_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Adds the options for the members of OnHeads, which the command receives as `heads`."""
 
-    @option("--head", field=requests.AddStoreSet.head, metavar="HEAD", callback=not_empty,
+    @option("--head", field=requests.OnHeads.head, metavar="HEAD", callback=not_empty,
             shell_complete=head_names, default_text="chosen automatically")  # fmt: skip
-    @option("--standby", field=requests.AddStoreSet.standby, multiple=True, metavar="HEAD",
+    @option("--standby", field=requests.OnHeads.standby, multiple=True, metavar="HEAD",
             shell_complete=head_names, default_text="up to two, chosen automatically")  # fmt: skip
     @option("--no-standby", is_flag=True, help="Do not fail over.")
-    @option("--copies", field=requests.AddStoreSet.copies, type=click.IntRange(1, COPIES_MAX),
-            metavar="N", default=2, show_default=True)  # fmt: skip
-    @option("--thin", field=requests.AddStoreSet.thin, is_flag=True)
     @wraps(command)
-    def with_settings(
-        head: str | None,
-        standby: tuple[str, ...],
-        no_standby: bool,
-        copies: int,
-        thin: bool,
-        **others: object,
+    def with_heads(
+        head: str | None, standby: tuple[str, ...], no_standby: bool, **others: object
     ) -> None:
-        heads = {"head": head or "", "standby": standby_heads(standby, no_standby)}
-        command(settings=heads | {"copies": copies, "thin": thin}, **others)
+        command(heads={"head": head or "", "standby": standby_heads(standby, no_standby)}, **others)
 
-    return with_settings
+    return with_heads
 
 
 def index_url(url: str | None, password_file: str | None) -> str:

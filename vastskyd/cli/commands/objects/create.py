@@ -1,23 +1,30 @@
-"""Defines `vastskyctl objects create`."""
+"""Defines `vastskyctl objects create` and `vastskyctl objects adopt`."""
 
+from collections.abc import Callable
+from functools import wraps
 from typing import Any
 
 import click
 
 from vastskyd.cli.commands.objects.common import (
+    LOCATIONS,
     change_store,
+    copies_option,
+    head_options,
     index_password_option,
     index_url,
-    set_options,
+    thin_option,
 )
 from vastskyd.cli.commands.objects.key import add_key, new_key_id, new_secret
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
+from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
     json_option,
     no_wait_option,
+    not_empty,
     option,
     size_bytes,
 )
@@ -27,38 +34,55 @@ from vastskyd.model.api import requests, views
 
 FIRST_KEY = "admin"
 
+_no_key_option = option("--no-key", is_flag=True, help=f"Do not add the access key `{FIRST_KEY}`.")
 
-def _optional_size(ctx: click.Context, param: click.Parameter, value: str | None) -> int | None:
-    return None if value is None else size_bytes(ctx, param, (value,))
+
+def _store_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Adds the options for the members of NewStore, which the command receives as `settings`."""
+
+    @option("--address", field=requests.NewStore.address, required=True, metavar="ADDRESS/BITS")
+    @option("--dns-name", "dns_names", field=requests.NewStore.dns_names, multiple=True,
+            metavar="NAME")  # fmt: skip
+    @head_options
+    @option("--locations", field=requests.NewStore.locations, type=LOCATIONS, metavar="N",
+            default=1, show_default=True)  # fmt: skip
+    @option("--index", field=requests.NewStore.index_url, metavar="URL")
+    @index_password_option
+    @wraps(command)
+    def with_settings(
+        heads: dict[str, Any], index: str | None, index_password_file: str | None, **others: object
+    ) -> None:
+        settings = {name: others.pop(name) for name in ("address", "dns_names", "locations")}
+        settings["index_url"] = index_url(index, index_password_file)
+        command(settings=settings | heads, **others)
+
+    return with_settings
+
+
+def _index_bytes(ctx: click.Context, param: click.Parameter, value: str | None) -> int:
+    """Returns 0, the request's default, only if the option is absent."""
+    return 0 if value is None else max(size_bytes(ctx, param, (value,)), 1)
 
 
 @click.command(cls=WithSize)
 @click.argument("name")
 @size_argument
-@option("--address", field=requests.CreateStore.address, required=True, metavar="ADDRESS/BITS")
-@option("--dns-name", "dns_names", field=requests.CreateStore.dns_names, multiple=True,
-        metavar="NAME")  # fmt: skip
-@set_options
-@option("--locations", field=requests.CreateStore.locations, type=int, metavar="N", default=1,
-        show_default=True)  # fmt: skip
-@option("--index", field=requests.CreateStore.index_url, metavar="URL")
-@index_password_option
+@_store_options
 @option("--index-size", field=requests.CreateStore.index_size_bytes, metavar="SIZE",
-        callback=_optional_size, default_text="a fiftieth of SIZE, from 512M to 64G")  # fmt: skip
-@option("--no-key", is_flag=True, help=f"Do not add the access key `{FIRST_KEY}`.")
+        callback=_index_bytes, default_text="a fiftieth of the set, from 512M to 64G")  # fmt: skip
+@copies_option
+@thin_option
+@_no_key_option
 @change_options
 @no_wait_option
 @json_option
 def create(
     name: str,
     size: int,
-    address: str,
-    dns_names: tuple[str, ...],
     settings: dict[str, Any],
-    locations: int,
-    index: str | None,
-    index_password_file: str | None,
-    index_size: int | None,
+    index_size: int,
+    copies: int,
+    thin: bool,
     no_key: bool,
     options: RequestOptions,
     no_wait: bool,
@@ -80,27 +104,69 @@ def create(
     With --no-wait, or if the command is interrupted, the cluster completes the store without a key.
     Add one with `objects key add`.
     """
-    if index is not None and index_size is not None:
+    if settings["index_url"] and index_size:
         raise click.UsageError("use either --index or --index-size")
     request = requests.CreateStore(
-        name=name,
-        size_bytes=size,
-        address=address,
-        dns_names=dns_names,
-        locations=locations,
-        index_url=index_url(index, index_password_file),
-        index_size_bytes=index_size or 0,
+        name=name, size_bytes=size, index_size_bytes=index_size, copies=copies, thin=thin,
         **settings,
-    )
+    )  # fmt: skip
+    _start(options.apply(request), no_key=no_key, as_json=as_json, no_wait=no_wait)
+
+
+def _numbered_volumes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    number, equals, begun = incomplete.partition("=")
+    return [f"{number}={each}" for each in volume_names(ctx, param, begun)] if equals else []
+
+
+@click.command()
+@click.argument("name")
+@option("--index-volume", field=requests.AdoptStore.index, metavar="VOLUME", callback=not_empty,
+        shell_complete=volume_names)  # fmt: skip
+@option("--set", "sets", field=requests.AdoptStore.sets, multiple=True, required=True,
+        metavar="ID=VOLUME", shell_complete=_numbered_volumes)  # fmt: skip
+@_store_options
+@_no_key_option
+@change_options
+@no_wait_option
+@json_option
+def adopt(
+    name: str,
+    index_volume: str | None,
+    sets: tuple[str, ...],
+    settings: dict[str, Any],
+    no_key: bool,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Start an object store on restored or cloned volumes.
+
+    The volumes must be detached, and are renamed to NAME-index and NAME-set-ID. The sets must be
+    from the hour after the index. The store deletes the files that the index does not list. Like a
+    new store, it gets a new CA and the access key `admin`.
+
+    \b
+    Example:
+      vastskyctl objects adopt r --address 10.0.0.9/8 --index-volume ri --set 1=r1
+
+    With --json: StoreAccess; Job with --no-wait.
+    """
+    if bool(index_volume) == bool(settings["index_url"]):
+        raise click.UsageError("use either --index-volume VOLUME or --index URL")
+    request = requests.AdoptStore(name=name, index=index_volume or "", sets=sets, **settings)
+    _start(options.apply(request), no_key=no_key, as_json=as_json, no_wait=no_wait)
+
+
+def _start(request: requests.NewStore, *, no_key: bool, as_json: bool, no_wait: bool) -> None:
     with connect() as client:
-        store = change_store(client, name, options.apply(request), as_json=as_json, no_wait=no_wait)
+        store = change_store(client, request.name, request, as_json=as_json, no_wait=no_wait)
         if store is None:
             return
         if not as_json:
             show_started(store)
         if not (no_key or store.keys):  # a retry with --idempotency-key finds the first key
             key = requests.AddStoreKey(
-                store=name, name=FIRST_KEY, key_id=new_key_id(), secret=new_secret()
+                store=store.name, name=FIRST_KEY, key_id=new_key_id(), secret=new_secret()
             )
             if not as_json:
                 say()

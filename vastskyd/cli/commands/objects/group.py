@@ -7,6 +7,7 @@ import click
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.objects.common import (
+    LOCATIONS,
     ask_statistics,
     ask_store,
     change_store,
@@ -31,6 +32,7 @@ from vastskyd.cli.output.objects_top import Rates
 from vastskyd.cli.output.text import print_json, require_terminal
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.model.api import requests, views
+from vastskyd.model.errors import NotFoundError
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
@@ -51,6 +53,7 @@ def objects() -> None:
 objects.commands = LazyCommands(
     {
         "create": "objects.create:create",
+        "adopt": "objects.create:adopt",
         "key": "objects.key:key",
         "set": "objects.sets:sets",
         "spread": "objects.spread:spread",
@@ -131,7 +134,7 @@ def ca(store: str, as_json: bool) -> None:
 @option("--address", field=requests.SetStore.address, metavar="ADDRESS/BITS", callback=not_empty)
 @option("--dns-name", "dns_names", field=requests.SetStore.dns_names, multiple=True, metavar="NAME")
 @option("--no-dns-names", is_flag=True, help="Remove all DNS names from the TLS certificate.")
-@option("--locations", field=requests.SetStore.locations, type=int, metavar="N")
+@option("--locations", field=requests.SetStore.locations, type=LOCATIONS, metavar="N")
 @option("--index", field=requests.SetStore.index_url, metavar="URL")
 @index_password_option
 @change_options
@@ -239,9 +242,18 @@ def locate(store: str, name: tuple[str, str], as_json: bool) -> None:
     bucket, key = name
     request = requests.LocateObject(store=store, bucket=bucket, key=key)
     with connect() as client:
-        print_answer(
-            lambda: client.ask(request, views.ObjectVersionList), show_versions, as_json=as_json
-        )
+        print_answer(lambda: _versions(client, request), show_versions, as_json=as_json)
+
+
+def _versions(client: "Client", request: requests.LocateObject) -> views.ObjectVersionList:
+    hint = "list the buckets and objects with an S3 client, such as `aws s3 ls`"
+    try:
+        found = client.ask(request, views.ObjectVersionList)
+    except NotFoundError as error:
+        raise NotFoundError(error.message, hint=error.hint or hint) from None
+    if not found.versions:
+        raise NotFoundError(f"bucket {request.bucket} has no object {request.key!r}", hint=hint)
+    return found
 
 
 @objects.command()

@@ -8,8 +8,10 @@ from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.objects.common import (
     ask_statistics,
     change_store,
-    set_options,
+    copies_option,
+    head_options,
     store_argument,
+    thin_option,
 )
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.completion import store_set_ids
@@ -40,6 +42,7 @@ def _set_id(ctx: click.Context, param: click.Parameter, value: str) -> int:
     return int(value)
 
 
+_WEIGHT = click.IntRange(0, WEIGHT_MAX)
 _set_argument = click.argument(
     "set_id", metavar="SET", callback=_set_id, shell_complete=store_set_ids
 )
@@ -61,9 +64,11 @@ sets.name = "set"
 @sets.command(cls=WithSize)
 @store_argument
 @size_argument
-@option("--weight", field=requests.AddStoreSet.weight, type=int, metavar="N",
+@option("--weight", field=requests.AddStoreSet.weight, type=_WEIGHT, metavar="N",
         default=WEIGHT_DEFAULT, show_default=True)  # fmt: skip
-@set_options
+@head_options
+@copies_option
+@thin_option
 @change_options
 @no_wait_option
 @json_option
@@ -71,7 +76,9 @@ def add(
     store: str,
     size: int,
     weight: int,
-    settings: dict[str, Any],
+    heads: dict[str, Any],
+    copies: int,
+    thin: bool,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
@@ -86,7 +93,9 @@ def add(
 
     With --json: StoreView; Job with --no-wait.
     """
-    request = requests.AddStoreSet(store=store, size_bytes=size, weight=weight, **settings)
+    request = requests.AddStoreSet(
+        store=store, size_bytes=size, weight=weight, copies=copies, thin=thin, **heads
+    )
     with connect() as client:
         found = change_store(
             client, store, options.apply(request), as_json=as_json, no_wait=no_wait
@@ -97,7 +106,7 @@ def add(
 @sets.command()
 @store_argument
 @_set_argument
-@click.argument("weight", type=click.IntRange(0, WEIGHT_MAX))
+@click.argument("weight", type=_WEIGHT)
 @change_options
 @no_wait_option
 @json_option
