@@ -1,6 +1,7 @@
 """Certificates for the gateways' mutual TLS."""
 
 import datetime
+from ipaddress import ip_address
 from pathlib import Path
 
 from cryptography import x509
@@ -16,6 +17,7 @@ def create_tls(directory: Path) -> TlsFiles:
     paths = TlsFiles(directory / "ca.pem", directory / "cert.pem", directory / "key.pem")
     ca_key, key = Ed25519PrivateKey.generate(), Ed25519PrivateKey.generate()
     now = datetime.datetime.now(datetime.UTC)
+    names = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
     for path, name, subject_key in ((paths.ca, "ca", ca_key), (paths.certificate, "gateway", key)):
         certificate = (
             x509.CertificateBuilder()
@@ -26,6 +28,7 @@ def create_tls(directory: Path) -> TlsFiles:
             .not_valid_before(now - datetime.timedelta(days=1))
             .not_valid_after(now + datetime.timedelta(days=1))
             .add_extension(x509.BasicConstraints(name == "ca", None), critical=True)
+            .add_extension(names, critical=False)
             .sign(ca_key, None)
         )
         path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))

@@ -20,12 +20,19 @@ from tests.waiting import block_until, has_exited
 SUPERVISOR = '"$@" & read -r _; kill -QUIT $!; wait'
 
 
+def find_programs() -> Path:
+    """VASTSKY_TEST_POSTGRESQL selects the directory of another version."""
+    if chosen := os.environ.get("VASTSKY_TEST_POSTGRESQL"):
+        return Path(chosen)
+    found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"))
+    if not found:
+        pytest.skip("initdb is missing: apt install postgresql")
+    return found[-1].parent
+
+
 class Postgres:
     def __init__(self, directory: Path) -> None:
-        found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"))
-        if not found:
-            pytest.skip("initdb is missing: apt install postgresql")
-        self.bin = found[-1].parent
+        self.bin = find_programs()
         self.data = directory / "data"
         self.port = free_port()
         self._databases = itertools.count()

@@ -11,6 +11,7 @@ import pytest
 
 from tests.requirements import require_program, require_root
 from vastskyd.config.settings import Config
+from vastskyd.model.cluster.object_services import OBJECTS_USER
 from vastskyd.node.bootstrap import ca_directory, database, tls_directory
 from vastskyd.peers.ca import CA_CERT, DH_PARAMETERS, NODE_CERT, NODE_KEY
 from vastskyd.store import identity_file
@@ -33,6 +34,8 @@ EXPOSURE_MOST = {
     "vastsky-address@.service": 48,
     "vastsky-etcd.service": 12,
     "vastsky-file@.service": 35,
+    "vastsky-gateway@.service": 17,
+    "vastsky-index@.service": 15,
 }
 
 # Of every service with its user root, the host's file system and network, and sockets.
@@ -131,6 +134,14 @@ OPEN = {
         "PrivateUsers",
         "RestrictAddressFamilies_AF_PACKET",
     },
+    "vastsky-gateway@.service": ANY_OPEN
+    | {
+        "AmbientCapabilities",
+        "CapabilityBoundingSet_CAP_NET_BIND_SERVICE_BROADCAST_RAW",
+        "IPAddressDeny",
+        "PrivateUsers",
+    },
+    "vastsky-index@.service": ANY_OPEN | {"IPAddressDeny", "PrivateUsers"},
     "vastsky-etcd.service": ANY_OPEN | {"UMask", "IPAddressDeny"},
     # It writes where an administrator wants it.
     "vastsky-backup@.service": ANY_OPEN
@@ -238,6 +249,9 @@ def test_an_export_server_has_this_hosts_certificate_as_credentials() -> None:
 def test_users_and_directories_are_those_of_the_units() -> None:
     lines = (PACKAGING / "sysusers.d/vastskyd.conf").read_text().splitlines()
     users = [line.split()[1] for line in lines if line.startswith("u ")]
+    users.remove(OBJECTS_USER)
+    for unit in ("vastsky-gateway@.service", "vastsky-index@.service"):
+        assert _values(unit, "User") == {OBJECTS_USER}
     user = "vastsky-export"
     assert _values("vastsky-export@.service", "User") == {user}
     assert _values("vastsky-etcd.service", "User") == set(users) - {user}

@@ -50,7 +50,7 @@ MUTANTS = (
         "objects-fenced-index-trusted",
         "a fenced index answers with stale data",
         _POSTGRES,
-        ("TRUST_S = 3.0", "TRUST_S = 3000.0"),
+        ("sent_s + TRUST_S", "sent_s + 3000.0"),
         _FENCED,
     ),
     mutant(

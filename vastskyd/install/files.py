@@ -23,7 +23,7 @@ DESTINATIONS = {
     "packaging/*.conf": "etc/dbus-1/system.d",
     "packaging/*.policy": "usr/share/polkit-1/actions",
 }
-_PROGRAM_DIRECTORY = re.compile(rb"/usr/bin(?=/vastsky(?:d|ctl)\b)")
+_PROGRAM_DIRECTORY = re.compile(rb"/usr/bin(?=/vastsky(?:d|ctl|-objects)\b)")
 
 
 def render(environment: Environment, root: Path) -> dict[Path, bytes]:

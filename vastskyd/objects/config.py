@@ -28,6 +28,7 @@ class StoreOptions(Struct, frozen=True, kw_only=True):
     directory: Path | None = None
     """Holds the set `set_id`, and the SQLite index unless `index_url` is given. Must exist."""
     set_id: int = 1
+    """0 in a cluster's gateway that holds no set, whose store may have none yet."""
     require_mount: bool = False
     """Initializes a new set only if its directory is a mount point."""
     index_url: str | None = None
@@ -60,7 +61,7 @@ class SetConfig(Struct, frozen=True, forbid_unknown_fields=True):
     """The set's share of new files; 0 accepts none."""
     rack: str = ""
     url: Annotated[str, Meta(pattern=r"^https://[^/?#@\s]+/?$")] | None = None
-    """The `set_listen` address of the gateway that holds the set."""
+    """The `set_listen` address of the gateway that holds the set; empty while none does."""
     path: Annotated[str, Meta(pattern=r"^/[^\x00]*$")] | None = None
     """Instead of `url`: a directory that all gateways access, if they run on one machine."""
     draining: bool = False

@@ -25,6 +25,9 @@ _BACKOFF_MAX_S: Final = 60.0
 _EXPIRY_INTERVAL_MS: Final = 3_600_000
 _SWEEP_INTERVAL_MS: Final = 86_400_000
 
+Job = tuple[str, Callable[[], Awaitable[object]], float]
+"""A background task's name, one pass of it, and the interval in seconds."""
+
 
 @asynccontextmanager
 async def open_store(options: StoreOptions) -> AsyncIterator[Store]:
@@ -37,6 +40,15 @@ async def open_store(options: StoreOptions) -> AsyncIterator[Store]:
         index = await open_index(
             options, stack, open_s=options.wait_s, create=_may_be_new(options, config)
         )
+        store = await stack.enter_async_context(assemble(options, index, config))
+        async with running([("Reload", functools.partial(watcher.reload, store), POLL_S)]):
+            yield store
+
+
+@asynccontextmanager
+async def assemble(options: StoreOptions, index: Database, config: Config) -> AsyncIterator[Store]:
+    """Opens and serves the sets of a store whose index is open, and runs its maintenance."""
+    async with AsyncExitStack() as stack:
         sets = SetTable(options, index)
         stack.push_async_callback(sets.close)
         store = Store(options, index, sets)
@@ -48,9 +60,8 @@ async def open_store(options: StoreOptions) -> AsyncIterator[Store]:
 
             server = serve_set(own, index.store_id, options.set_listen, options.tls)
             await stack.enter_async_context(server)
-        tasks = [asyncio.create_task(_repeat(*job)) for job in _jobs(store, watcher)]
-        stack.push_async_callback(_stop, tasks)
-        yield store
+        async with running(_jobs(store), store.problems):
+            yield store
 
 
 def _check(options: StoreOptions) -> None:
@@ -120,10 +131,7 @@ class _ConfigWatcher:
             log.error("Keeping the previous configuration: %s", error)
 
 
-_Job = tuple[str, Callable[[], Awaitable[object]], float]
-
-
-def _jobs(store: Store, watcher: _ConfigWatcher) -> list[_Job]:
+def _jobs(store: Store) -> list[Job]:
     async def each_set(work: Callable[[Store, LocalSet], Awaitable[object]]) -> None:
         passes = (work(store, local) for local in store.sets.local())
         for result in await asyncio.gather(*passes, return_exceptions=True):
@@ -138,8 +146,7 @@ def _jobs(store: Store, watcher: _ConfigWatcher) -> list[_Job]:
         if await store.index.write(files.claim_timer, "expiry", _EXPIRY_INTERVAL_MS):
             await maintenance.expire(store, now_ms())
 
-    jobs: list[_Job] = [
-        ("Reload", functools.partial(watcher.reload, store), POLL_S),
+    jobs: list[Job] = [
         ("Initialization", store.sets.initialize, POLL_S),
         ("Probe", store.sets.probe_failed, POLL_S),
     ]
@@ -153,20 +160,29 @@ def _jobs(store: Store, watcher: _ConfigWatcher) -> list[_Job]:
     return jobs
 
 
-async def _repeat(name: str, work: Callable[[], Awaitable[object]], interval_s: float) -> None:
-    reported, delay_s = None, interval_s
+@asynccontextmanager
+async def running(jobs: list[Job], problems: dict[str, str] | None = None) -> AsyncIterator[None]:
+    tasks = [
+        asyncio.create_task(_repeat(job, {} if problems is None else problems)) for job in jobs
+    ]
+    try:
+        yield
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def _repeat(job: Job, problems: dict[str, str]) -> None:
+    name, work, interval_s = job
+    delay_s = interval_s
     while True:
         await asyncio.sleep(delay_s)
         try:
             await work()
-            reported, delay_s = None, interval_s
+            problems.pop(name, None)
+            delay_s = interval_s
         except Exception as error:
-            if str(error) != reported:
+            if str(error) != problems.get(name):
                 log.error("%s failed: %s", name, error, exc_info=not isinstance(error, StoreError))
-            reported, delay_s = str(error), min(2 * delay_s, _BACKOFF_MAX_S)
-
-
-async def _stop(tasks: list[asyncio.Task[None]]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+            problems[name], delay_s = str(error), min(2 * delay_s, _BACKOFF_MAX_S)

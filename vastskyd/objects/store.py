@@ -50,6 +50,8 @@ class Store:
         self.index = index
         self.sets = sets
         self.config = Config()
+        self.problems: dict[str, str] = {}
+        """The background tasks whose last pass has failed, with the reason."""
         self._keys: dict[str, AccessKey] = {}
 
     def configure(self, config: Config) -> None:

@@ -15,6 +15,8 @@ Args = TypeVarTuple("Args")
 Row = Sequence[Any]
 
 INTEGER_MAX: Final = 2**63 - 1
+# How long a server's results count after it has committed a heartbeat; see postgres.py.
+TRUST_S: Final = 3.0
 # No key that starts with a prefix sorts after that prefix followed by this.
 KEY_PADDING: Final = b"\xff" * KEY_BYTES_MAX
 

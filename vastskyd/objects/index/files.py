@@ -1,11 +1,12 @@
 """Operations on the rows of files, the deletion queue and the sweep horizon."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from vastskyd.objects.errors import UnavailableError
+from vastskyd.objects.index import sets
 from vastskyd.objects.index.database import INTEGER_MAX, Session, now_ms
 from vastskyd.objects.sets.file_format import created_ms
 from vastskyd.objects.values import Checksum, SetUsage
@@ -43,9 +44,10 @@ async def horizon(session: Session) -> int:
     return int((await session.run("SELECT sweep_horizon_ms FROM store"))[0][0])
 
 
-async def check_age(session: Session, name: str) -> None:
-    """Must precede any new row for the file, under a lock, which keeps the horizon in place."""
-    if created_ms(name) < (horizon_ms := await horizon(session)):
+async def _check_new(session: Session, set_ids: Collection[int], name: str) -> None:
+    """Must precede any new row for a file, under a lock, which keeps the horizon in place and the
+    sets open."""
+    if created_ms(name) < (horizon_ms := await sets.check_open(session, set_ids)):
         raise SweptError(horizon_ms)
 
 
@@ -56,7 +58,7 @@ async def advance_horizon(session: Session, horizon_ms: int) -> None:
 
 
 async def add(session: Session, content: str, number: int, data: Data) -> None:
-    await check_age(session, min(data.copies.values()))
+    await _check_new(session, data.copies, min(data.copies.values()))
     rows = [File(set_id, name, content, number, data.size) for set_id, name in data.copies.items()]
     await session.run_many("INSERT INTO files VALUES ($1, $2, $3, $4, $5)", rows)
 
@@ -90,7 +92,7 @@ async def move(session: Session, old: File, copies: Sequence[File], set_id: int,
     """Replaces `old`, one of `copies`, with a new file. Returns False if any of them has been
     deleted or moved, because the new file's rack was chosen by theirs."""
     await session.lock(b"", old.content.encode())
-    await check_age(session, name)
+    await _check_new(session, [set_id], name)
     sql = "SELECT set_id, name, content, number, size FROM files WHERE content = $1 AND number = $2"
     if {File(*row) for row in await session.run(sql, old.content, old.number)} != set(copies):
         return False
@@ -135,12 +137,12 @@ async def usage(session: Session) -> list[SetUsage]:
     return [SetUsage(row[0], row[1], int(row[2])) for row in await session.run(sql)]
 
 
-async def is_initialized(session: Session, set_id: int) -> bool:
-    return bool(await session.run("SELECT 1 FROM sets WHERE id = $1", set_id))
-
-
-async def mark_initialized(session: Session, set_id: int) -> None:
-    await session.run("INSERT INTO sets VALUES ($1) ON CONFLICT DO NOTHING", set_id)
+async def usage_page(session: Session, set_id: int, after: str, limit: int) -> tuple[int, int, str]:
+    """Returns the number and the size of the next files of a set, and the last name."""
+    sql = """SELECT count(*), sum(size), max(name) FROM (SELECT name, size FROM files
+        WHERE set_id = $1 AND name > $2 ORDER BY name LIMIT $3) page"""
+    ((count, size, last),) = await session.run(sql, set_id, after, limit)
+    return count, int(size or 0), last or after
 
 
 async def claim_timer(session: Session, name: str, interval_ms: int) -> bool:

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import logging
 import secrets
+import ssl
 import time
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
@@ -22,11 +23,11 @@ from vastskyd.objects.errors import (
     NoSpaceError,
     UnavailableError,
 )
-from vastskyd.objects.index import schema
+from vastskyd.objects.index import database, schema, sets
 from vastskyd.objects.index.database import KEY_PADDING, Args, Row, Session, T, now_ms
 
 log = logging.getLogger(__name__)
-TRUST_S = 3.0
+TRUST_S = database.TRUST_S
 HEARTBEAT_S = 1.0
 _RETRY_S: Final = 0.1
 _CONNECT_S: Final = 5.0
@@ -55,6 +56,9 @@ LANGUAGE sql IMMUTABLE AS $$
     ELSE substr(key, 1,
         start + position(delimiter IN substr(key, start + 1)) + length(delimiter) - 1)
         || '\\x{KEY_PADDING.hex()}'::bytea END $$"""
+_HEARTBEAT: Final = f"""
+INSERT INTO timers VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET time_ms = $2
+RETURNING (SELECT time_ms FROM timers WHERE name = '{sets.INDEX_SPACE}')"""
 _DRIVER_ERRORS: Final = (
     OSError,
     asyncpg.PostgresError,
@@ -130,10 +134,14 @@ class _Session:
 
 
 class PostgresDatabase:
-    def __init__(self, url: str, wait_s: float) -> None:
+    def __init__(self, url: str, wait_s: float, tls: ssl.SSLContext | None = None) -> None:
+        """An empty URL means that the server's address is not known yet."""
         self.store_id = ""
         self._may_create = False
         self._url = url
+        self._tls = tls
+        self._connecting: set[asyncio.Timeout] = set()
+        self._inline_bytes: int | None = None
         self._wait_s = wait_s
         self._slots = asyncio.Semaphore(_CONNECTIONS)
         self._sessions: set[_Session] = set()
@@ -147,7 +155,7 @@ class PostgresDatabase:
 
     async def open(self, wait_s: float, *, create: bool) -> None:
         self._may_create = create
-        if not self._url.startswith(("postgresql://", "postgres://")):
+        if self._url and not self._url.startswith(("postgresql://", "postgres://")):
             raise ConfigError("The index URL must start with postgresql://.")
         try:
             async with asyncio.timeout(wait_s):
@@ -183,17 +191,38 @@ class PostgresDatabase:
     def _unavailable(self) -> UnavailableError:
         return UnavailableError(f"The index is unavailable: {self._problem}")
 
-    async def _connect(self) -> _Session:
+    def problem(self) -> str:
+        """Returns why requests would have to wait now, or an empty text."""
+        return "" if _clock_s() < self._trusted_until_s else str(self._unavailable())
+
+    def move(self, url: str) -> None:
+        """Continues at another address, without waiting for the previous one to time out."""
+        if url in ("", self._url):
+            return
+        self._url = url
+        for session in list(self._sessions):
+            self._drop(session)
+        for attempt in self._connecting:
+            if not attempt.expired():
+                attempt.reschedule(0)
+
+    async def _dial(self) -> Any:
+        if not (url := self._url):
+            raise _RetryError("its volume is not attached")
+        attempt = asyncio.timeout(_CONNECT_S)
         try:
-            connection = await asyncpg.connect(
-                self._url,
-                timeout=_CONNECT_S,
-                server_settings=_SETTINGS,
-                max_cached_statement_lifetime=0,
-            )
+            async with attempt:
+                self._connecting.add(attempt)
+                return await asyncpg.connect(
+                    url, ssl=self._tls, server_settings=_SETTINGS, max_cached_statement_lifetime=0
+                )
         except (*_DRIVER_ERRORS, ValueError, OverflowError) as error:
             raise _RetryError(str(error) or type(error).__name__) from error
-        session = _Session(connection)
+        finally:
+            self._connecting.discard(attempt)
+
+    async def _connect(self) -> _Session:
+        session = _Session(await self._dial())
         self._sessions.add(session)
         try:
             await self._identify(session)
@@ -245,8 +274,7 @@ class PostgresDatabase:
         session, self._heart_session = self._heart_session or await self._connect(), None
         sent_s = _clock_s()
         try:
-            sql = "INSERT INTO timers VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET time_ms = $2"
-            await session.run(sql, self._heartbeat_row, now_ms())
+            ((self._inline_bytes,),) = await session.run(_HEARTBEAT, self._heartbeat_row, now_ms())
         except BaseException:
             self._drop(session)
             raise
@@ -285,7 +313,8 @@ class PostgresDatabase:
     scan = read
 
     def has_space(self, reserve_bytes: int) -> bool:
-        return True
+        """Only a gateway on the server's own volume can measure it, and has its own reserve."""
+        return self._inline_bytes != 0
 
     async def write(
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args

@@ -27,7 +27,7 @@ def lock_directory(directory: Path) -> int:
         created = [each for each in (directory, *directory.parents) if not each.exists()]
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         for each in created:
-            _sync_directory(each.parent)
+            sync_directory(each.parent)
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     except OSError as error:
         raise ConfigError(f"cannot use {directory}: {error.strerror}") from error
@@ -62,7 +62,7 @@ def create_credentials(directory: Path) -> None:
             file.flush()
             os.fsync(file.fileno())
         temporary.rename(path)
-        _sync_directory(directory)
+        sync_directory(directory)
     except OSError as error:
         raise ConfigError(f"cannot create {path}: {error.strerror}") from error
 
@@ -98,7 +98,7 @@ def _access_key(profile: configparser.SectionProxy) -> AccessKey:
     return msgspec.convert(fields, AccessKey)
 
 
-def _sync_directory(directory: Path) -> None:
+def sync_directory(directory: Path) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)

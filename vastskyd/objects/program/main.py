@@ -15,6 +15,7 @@ from click.core import ParameterSource
 
 from vastskyd import __version__
 from vastskyd.model.errors import InvalidError
+from vastskyd.model.protocol.object_units import LIBRARIES
 from vastskyd.model.units import parse_duration_s
 from vastskyd.objects.config import SET_ID_MAX, StoreOptions, TlsFiles
 from vastskyd.objects.errors import StoreError
@@ -23,7 +24,6 @@ from vastskyd.objects.spread.options import SpreadOptions
 from vastskyd.objects.values import Selector
 
 _Decorator = Callable[[Callable[..., None]], Callable[..., None]]
-_LIBRARIES: Final = ("aiohttp", "asyncpg", "awscrt", "msgpack", "uvloop")
 # Each option needs the ones that follow it.
 _REQUIRES: Final = (
     ("tls_cert", "tls_key"),
@@ -83,6 +83,10 @@ def _file(name: str, help: str) -> _Decorator:
     return _option(name, "FILE", click.Path(exists=True, dir_okay=False, path_type=Path), help)
 
 
+def _settings(name: str, help: str) -> _Decorator:
+    return _option(name, "SETTINGS", click.Path(exists=True, file_okay=False, path_type=Path), help)
+
+
 def _flag(name: str, help: str) -> _Decorator:
     return click.option(name, is_flag=True, help=help)
 
@@ -119,6 +123,8 @@ def _listen(name: str, help: str, default: str | None = None) -> _Decorator:
 @_flag("--spread-read-only", "Refuse changes through it.")
 @_option("--spread-at-time", "TIME", _time, "Read-only, with the versions of that time.")
 @_option("--spread-at-name", "NAME", str, "Read-only, with the versions of that name.")
+@_settings("--cluster-gateway", "For vastskyd's units: run a volume's gateway.")
+@_settings("--cluster-index", "For vastskyd's units: run a volume's PostgreSQL.")
 @click.version_option(__version__, prog_name="vastsky-objects", message="%(prog)s %(version)s")
 @click.pass_context
 def main(context: click.Context, /, **options: Any) -> None:
@@ -128,21 +134,34 @@ def main(context: click.Context, /, **options: Any) -> None:
     """
     _check_combinations(context)
     plan = _plan(options)
-    if missing := [name for name in _LIBRARIES if find_spec(name) is None]:
+    if missing := [name for name in LIBRARIES if find_spec(name) is None]:
         raise click.ClickException(
             f"missing Python packages: {', '.join(missing)}\n"
             "Install the package vastsky-objects, or run: pip install 'vastskyd[objects]'"
         )
-    from vastskyd.objects.program import status, supervisor  # noqa: PLC0415 - optional imports
-
     logging.basicConfig(format="%(levelname)s: %(message)s", level=logging.INFO)
     try:
-        if options["status"]:
-            status.show(plan.store, as_json=options["json"])
-        else:
-            supervisor.run(plan)
+        _run(plan, options)
     except StoreError as error:
         raise click.ClickException(str(error)) from error
+
+
+def _run(plan: Plan, options: dict[str, Any]) -> None:
+    if settings := options["cluster_index"]:
+        from vastskyd.objects.cluster import index  # noqa: PLC0415
+
+        index.run(settings.absolute(), require_mount=plan.store.require_mount)
+    if settings := options["cluster_gateway"]:
+        from vastskyd.objects.cluster import gateway  # noqa: PLC0415
+
+        gateway.run(settings.absolute(), require_mount=plan.store.require_mount)
+        return
+    from vastskyd.objects.program import status, supervisor  # noqa: PLC0415
+
+    if options["status"]:
+        status.show(plan.store, as_json=options["json"])
+    else:
+        supervisor.run(plan)
 
 
 def _check_combinations(context: click.Context) -> None:
@@ -151,7 +170,10 @@ def _check_combinations(context: click.Context) -> None:
         for name in context.params
         if context.get_parameter_source(name) is ParameterSource.COMMANDLINE
     }
-    if "directory" not in given and not {"index", "config"} <= given:
+    if given & {"cluster_gateway", "cluster_index"}:
+        if len(given - {"require_mount"}) > 1:
+            raise click.UsageError("A unit's settings allow only --require-mount.")
+    elif "directory" not in given and not {"index", "config"} <= given:
         raise click.UsageError("Missing argument 'DIR'. Example: vastsky-objects ~/objects")
     for name, *required in _REQUIRES:
         if name in given and (missing := [each for each in required if each not in given]):

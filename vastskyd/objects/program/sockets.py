@@ -10,6 +10,8 @@ from vastskyd.objects.errors import ConfigError
 from vastskyd.objects.program.plan import Address
 
 BACKLOG: Final = 1024
+# ip(7): allows an address that the host does not have yet. It applies to IPv6 sockets too.
+_IP_FREEBIND: Final = 15
 
 
 def listen(address: Address, option: str, count: int = 1) -> list[socket.socket]:
@@ -36,6 +38,33 @@ def listen(address: Address, option: str, count: int = 1) -> list[socket.socket]
             f"cannot listen on {address}: {reason}; choose another address with {option}"
         ) from error
     return sockets
+
+
+def listen_everywhere(floating: str, port: int) -> list[socket.socket]:
+    """Listens on a floating address, or else on all addresses. Port 0 means not at all."""
+    sockets: list[socket.socket] = []
+    for host in (floating,) if floating else ("0.0.0.0", "::"):  # noqa: S104
+        try:
+            if port:
+                sockets.append(_listen_freely(Address(host, port)))
+        except OSError as error:
+            if floating or error.errno != errno.EAFNOSUPPORT:
+                raise ConfigError(
+                    f"cannot listen on {Address(host, port)}: {error.strerror}"
+                ) from error
+    return sockets
+
+
+def _listen_freely(address: Address) -> socket.socket:
+    family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
+    listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    listener.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+    if family == socket.AF_INET6:
+        listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+    listener.bind(address)
+    listener.listen(BACKLOG)
+    return listener
 
 
 def address_of(listener: socket.socket) -> Address:

@@ -40,10 +40,10 @@ def run(plan: Plan) -> None:
     try:
         if workers.start():
             print(announcement, flush=True)  # noqa: T201
-            _notify("READY=1")
+            notify("READY=1")
             workers.wait()
     finally:
-        _notify("STOPPING=1")
+        notify("STOPPING=1")
         workers.stop()
 
 
@@ -97,7 +97,7 @@ def _announcement(plan: Plan, first: Assignment) -> str:
     return "\n".join(lines)
 
 
-def _notify(state: str) -> None:
+def notify(state: str) -> None:
     """Sends a message of the sd_notify(3) protocol."""
     if address := os.environ.get("NOTIFY_SOCKET"):
         try:

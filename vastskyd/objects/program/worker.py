@@ -86,7 +86,10 @@ async def _fronts(store: Store, assignment: Assignment) -> list[AbstractAsyncCon
 
 @asynccontextmanager
 async def serve_http(
-    server: web.Server, listener: socket.socket, tls: ssl.SSLContext | None = None
+    server: web.Server,
+    listener: socket.socket,
+    tls: ssl.SSLContext | None = None,
+    stop_wait_s: float = STOP_WAIT_S,
 ) -> AsyncIterator[None]:
     """On exit, waits for the requests in flight. aiohttp's own shutdown would stop reading their
     bodies, so it runs afterwards."""
@@ -119,6 +122,6 @@ async def serve_http(
         await site.stop()
         if in_flight:
             with suppress(TimeoutError):
-                await asyncio.wait_for(finished.wait(), STOP_WAIT_S)
+                await asyncio.wait_for(finished.wait(), stop_wait_s)
     finally:
         await runner.cleanup()

@@ -1,7 +1,7 @@
 """A set in a local directory.
 
 The files are below a root directory whose name contains the IDs of the store and the set. Only
-`initialize` creates it. So if the volume is not mounted, or another one is, every path fails with
+`adopt` creates it. So if the volume is not mounted, or another one is, every path fails with
 ENOENT, and there is no window between a check and a write.
 """
 
@@ -10,6 +10,8 @@ import contextlib
 import errno
 import logging
 import os
+import secrets
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, TypeVar
@@ -30,6 +32,9 @@ class LocalSet:
         self.id = set_id
         self.directory = directory
         self.root = str(directory.absolute() / f"set-{set_id}-{store_id}")
+        self.is_present = False
+        self.accesses = Counter[str]()
+        self._candidate = f"new-set-{set_id}-{store_id}-"
         self._options = options
         # Each set has its own threads, so a hung volume does not block the others.
         self._threads = Threads(_THREADS)
@@ -51,20 +56,35 @@ class LocalSet:
                 f"Set {self.id} is unavailable: {reason or 'timed out'}."
             ) from error
 
-    def initialize(self, is_new: bool) -> bool:
-        """Creates the root of a set that the index does not know. Returns whether it exists."""
+    def _has_root(self) -> bool:
         roots = find_roots(self.directory)
         if roots and self.root not in roots:
             raise ConfigError(f"{roots[0]} belongs to another set, or to another index.")
-        if not is_new:
-            return bool(roots)
+        return bool(roots)
+
+    def propose(self) -> int:
+        """Creates a candidate for the root of a set that the index does not know, and returns its
+        token. Of all gateways with this set ID, the index accepts one."""
+        has_root = self._has_root()
         if not self.directory.is_dir():
             raise ConfigError(f"{self.directory} is not a directory.")
         check_mount(self.directory, self._options)
-        with contextlib.suppress(FileExistsError):
-            os.mkdir(self.root, 0o700)
+        token = 1 + secrets.randbits(62)
+        if not has_root:
+            os.mkdir(self.directory / f"{self._candidate}{token}", 0o700)
         sync_directory(str(self.directory))
-        return True
+        return token
+
+    def adopt(self, token: int) -> None:
+        """Makes the accepted candidate the root, if it is in this directory."""
+        for path in list(self.directory.glob(f"{self._candidate}*")):
+            with contextlib.suppress(FileNotFoundError):  # another worker was faster
+                if path.name == f"{self._candidate}{token}":
+                    path.rename(self.root)
+                    sync_directory(str(self.directory))
+                else:
+                    path.rmdir()
+        self.is_present = self._has_root()
 
     def check_space(self) -> None:
         status = os.statvfs(self.root)
@@ -90,9 +110,11 @@ class LocalSet:
         await self.call(self.check_space)
 
     async def read(self, name: str, size: int, start: int, end: int) -> bytes:
+        self.accesses.update(reads=1, read_bytes=end - start)
         return await self.call(self._on_file, file_format.read, name, size, start, end)
 
     async def verify(self, name: str, size: int, start: int, end: int) -> None:
+        self.accesses.update(reads=1, read_bytes=end - start)
         await self.call(self._on_file, file_format.verify, name, size, start, end)
 
     def _on_file(self, function: Callable[..., T], name: str, *args: int) -> T:
@@ -177,9 +199,11 @@ class _LocalSink:
 
     async def append(self, data: bytes) -> None:
         await self._set.call(self._append, data)
+        self._set.accesses["written_bytes"] += len(data)
 
     async def finish(self, data: bytes) -> None:
         await self._set.call(self._finish, data)
+        self._set.accesses.update(writes=1, written_bytes=len(data))
 
     def discard(self) -> None:
         if not self._file.cancel():

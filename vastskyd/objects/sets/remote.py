@@ -33,7 +33,7 @@ class RemoteSet:
             raise ConfigError(f"Set {set_id} has a url, which requires a CA, certificate and key.")
         self.id = set_id
         self.wait_s = options.wait_s
-        self._url = url.rstrip("/") + url_path(store_id, set_id)
+        self._url = url and url.rstrip("/") + url_path(store_id, set_id)
         self._cleanups: set[asyncio.Task[None]] = set()
         # No connection limit: slow uploads must not block reads, and the fronts limit requests.
         connector = aiohttp.TCPConnector(ssl=create_context(options.tls, server=False), limit=0)
@@ -49,6 +49,8 @@ class RemoteSet:
         return UnavailableError(f"Set {self.id} is unavailable: {reason}")
 
     async def request(self, method: str, target: str, body: object = None) -> bytes:
+        if not self._url:
+            raise self.unavailable("its volume is not attached")
         try:
             async with self._client.request(
                 method, self._url + target, data=body, allow_redirects=False

@@ -9,7 +9,7 @@ from typing import Final
 
 from vastskyd.objects.config import SetConfig, StoreOptions
 from vastskyd.objects.errors import ConfigError, NoSpaceError, StoreError, UnavailableError
-from vastskyd.objects.index import files
+from vastskyd.objects.index import sets
 from vastskyd.objects.index.database import Database, now_ms
 from vastskyd.objects.sets import file_format, placement
 from vastskyd.objects.sets.base import FileSet, Sink
@@ -36,7 +36,7 @@ class SetTable:
         self._rotation = placement.RoundRobin()
 
     def configure(self, configs: Sequence[SetConfig]) -> None:
-        if not configs:
+        if not configs and self.options.set_id:
             if self.options.directory is None:
                 raise ConfigError("A gateway without a directory needs sets in its configuration.")
             configs = [SetConfig(self.options.set_id)]
@@ -56,7 +56,7 @@ class SetTable:
             return own
         if config.path:
             return self._open_local(config.id, Path(config.path))
-        if not config.url:
+        if config.url is None:
             raise ConfigError(f"Set {config.id} needs a url or a path.")
         if (config.id, config.url) not in self._opened:
             # A gateway without remote sets does not need the HTTP client's time and memory.
@@ -96,12 +96,12 @@ class SetTable:
         for local in self.local():
             if local in self._initialized:
                 continue
-            is_new = not await self._index.read(files.is_initialized, local.id)
-            if not await local.call(local.initialize, is_new):
+            if not await self._index.read(sets.is_initialized, local.id):
+                await self._index.write(sets.claim, local.id, await local.call(local.propose))
+            await local.call(local.adopt, await self._index.read(sets.claimed_token, local.id))
+            if not local.is_present:
                 message = "Set %d is not in %s: it is not mounted, or another gateway has this ID."
                 log.warning(message, local.id, local.directory)
-            elif is_new:
-                await self._index.write(files.mark_initialized, local.id)
             self._initialized.add(local)
 
     def new_name(self) -> str:

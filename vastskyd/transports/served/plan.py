@@ -8,7 +8,7 @@ from vastskyd.model.cluster.serving import MOUNT_ROOT, Mount, Share, mount_point
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume
-from vastskyd.transports.served import nfs, smb
+from vastskyd.transports.served import nfs, objects, smb
 
 # Bash and systemd read these characters literally between single quotes, and unit files and
 # unquoted shell words give them no meaning.
@@ -19,11 +19,17 @@ def unit(step: str, volume: VolumeId) -> str:
     return f"vastsky-{step}@{volume}.service"
 
 
+def has_namespace(volume: ServedVolume) -> bool:
+    """An object store's units must reach the other heads, whatever network their address is in."""
+    serving = volume.serving
+    return serving.mount is not None and bool(serving.address) and volume.objects is None
+
+
 def foundations(volume: ServedVolume) -> tuple[str, ...]:
     """Returns the units that the services need."""
     if volume.serving.mount is None:
         return ()
-    steps = ("mount", "net") if volume.serving.address else ("mount",)
+    steps = ("mount", "net") if has_namespace(volume) else ("mount",)
     return tuple(unit(step, volume.volume) for step in steps)
 
 
@@ -35,14 +41,17 @@ def file_servers(volume: ServedVolume) -> tuple[str, ...]:
     return tuple(unit(step, volume.volume) for step, wanted in steps.items() if wanted)
 
 
+def object_servers(volume: ServedVolume) -> tuple[str, ...]:
+    return tuple(unit(step, volume.volume) for step in objects.steps(volume.objects))
+
+
 def servers(volume: ServedVolume) -> tuple[str, ...]:
     """Returns the units that answer clients."""
-    return (*file_servers(volume), *volume.serving.units)
+    return (*file_servers(volume), *object_servers(volume), *volume.serving.units)
 
 
 def tickler(volume: ServedVolume) -> tuple[str, ...]:
-    in_namespace = volume.serving.mount is not None and volume.serving.address
-    return (unit("tickle", volume.volume),) if in_namespace else ()
+    return (unit("tickle", volume.volume),) if has_namespace(volume) else ()
 
 
 def address(volume: ServedVolume) -> tuple[str, ...]:
@@ -64,10 +73,11 @@ def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
 
 def outdated_units(old: ServedVolume, new: ServedVolume) -> tuple[str, ...]:
     """Returns the units to stop for a change that keeps the mount. The others are reloaded."""
-    if old.serving.address != new.serving.address:
+    if (old.serving.address, has_namespace(old)) != (new.serving.address, has_namespace(new)):
         return units(old)[1:]
     rerouted = address(old) if old.serving.gateway != new.serving.gateway else ()
-    return (*(each for each in units(old) if each not in units(new)), *rerouted)
+    changed = [unit(step, old.volume) for step in objects.outdated_steps(old, new)]
+    return (*(each for each in units(old) if each not in units(new) or each in changed), *rerouted)
 
 
 def files(volume: ServedVolume, directory: str) -> dict[str, str]:
@@ -114,5 +124,7 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "ADDRESS": serving.address,
         "NETWORK": serving.network,
         "GATEWAY": serving.gateway,
+        "IN_NAMESPACE": "yes" if has_namespace(volume) else "",
         "ISCSI_PORT": str(SERVED_PORT),
+        "S3_PORT": "" if volume.objects is None else str(volume.objects.s3_port),
     }

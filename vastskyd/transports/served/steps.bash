@@ -297,7 +297,7 @@ net_stop() {
 address_start() {
     find_interface
     printf '%s\n' "$INTERFACE" >"$SETTINGS/announced"
-    if [[ -z $MOUNT ]]; then
+    if [[ -z $IN_NAMESPACE ]]; then
         must "add the address" ip address replace "$ADDRESS" dev "$INTERFACE"
         # Without arping the neighbours notice the move within half a minute.
         ! command -v arping >/dev/null || arping -q -U -c 2 -I "$INTERFACE" "${ADDRESS%/*}" || true
@@ -333,9 +333,9 @@ host_gateway() {
 
 address_stop() {
     [[ -e $SETTINGS/announced ]] || return 0
-    if [[ -z $MOUNT ]]; then
+    if [[ -z $IN_NAMESPACE ]]; then
         local interface
-        reset_initiators
+        reset_clients
         while read -r _ interface _; do
             must "remove the address" ip address delete "$ADDRESS" dev "$interface"
         done < <(ip -oneline address show to "${ADDRESS%/*}")
@@ -352,11 +352,12 @@ address_stop() {
 }
 
 # At shutdown, the iSCSI target outlives the address, and could no longer close its connections.
-reset_initiators() {
+# An S3 client that waits for a response sends nothing, so the next head could not reset it.
+reset_clients() {
     local ip=${ADDRESS%/*}
-    [[ $(systemctl is-system-running) == stopping ]] || return 0
+    [[ -n $S3_PORT || $(systemctl is-system-running) == stopping ]] || return 0
     [[ $ip != *:* ]] || ip=[$ip]
-    ss --tcp --numeric --kill state established src "$ip:$ISCSI_PORT" >/dev/null || true
+    ss --tcp --numeric --kill state established src "$ip:${S3_PORT:-$ISCSI_PORT}" >/dev/null || true
 }
 
 links_are_down() {

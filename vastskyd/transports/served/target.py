@@ -1,7 +1,7 @@
 """Runs the steps of this head's served volumes as systemd units. Implements ports.volume_target.
 
-An iSCSI target's address is in the host's network namespace, so that the host's firewall and routes
-apply to it. The services of a mounted volume get a namespace of their own.
+The address of an iSCSI target or an object store is in the host's network namespace, so that the
+host's firewall and routes apply to it. Other services get a namespace of their own.
 """
 
 from collections.abc import Mapping
@@ -11,11 +11,12 @@ from pathlib import Path
 import msgspec
 
 from vastskyd.kernel.networks import networks
+from vastskyd.model.cluster.object_services import LocatedVersion
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
-from vastskyd.transports.served import clients, file_system, plan
+from vastskyd.transports.served import clients, file_system, objects, plan
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
@@ -43,6 +44,9 @@ class ServedVolumes:
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
         return SettingsDirectory(self._root / volume)
+
+    def _objects(self, volume: VolumeId) -> objects.ObjectUnits:
+        return objects.ObjectUnits(self._root / volume)
 
     async def served(self) -> tuple[ServedVolume, ...]:
         found = {each.volume: each for each in await self._iscsi.served()}
@@ -76,13 +80,29 @@ class ServedVolumes:
             for name, state in states.items()
             if state.failure
         ]
-        return ServiceStatus(
+        status = ServiceStatus(
             mounted=mounted,
             ready=all(state.running for state in states.values())
             and reachable
             and (mounted or mount is None),
             problem=(directory.problem() or failed[0]) if failed else "",
         )
+        return await self._with_gateway(volume, status) if applied.volume.objects else status
+
+    async def _with_gateway(self, volume: VolumeId, status: ServiceStatus) -> ServiceStatus:
+        units = self._objects(volume)
+        problem = status.problem and (units.problem() or status.problem)
+        if (reply := await units.ask()) is None:
+            return msgspec.structs.replace(status, ready=False, problem=problem)
+        return msgspec.structs.replace(
+            status,
+            ready=status.ready and not (reply.waiting or reply.problem),
+            problem=problem or reply.problem,
+            gateway=reply.report,
+        )
+
+    async def locate(self, volume: VolumeId, bucket: str, key: str) -> tuple[LocatedVersion, ...]:
+        return await self._objects(volume).locate(bucket, key)
 
     def _has_lost_link(self, volume: ServedVolume, states: Mapping[str, UnitState]) -> bool:
         """The kernel deletes an ipvlan link with its parent, as when a bond is restarted."""
@@ -116,6 +136,7 @@ class ServedVolumes:
         old = await self._stop_outdated(directory.applied(), volume)
         directory.clear_problem()
         directory.save(Applied(volume, complete=False), files)
+        self._objects(volume.volume).save(volume)
         try:
             if volume.serving.mount is None:
                 await self._start_iscsi(volume)
@@ -128,6 +149,8 @@ class ServedVolumes:
         # The services keep running, because clients may still be able to read.
         if volume.serving.mount and (reason := file_system.problem(volume, self._proc, self._sys)):
             raise DeviceError(reason)
+        if volume.objects:
+            await self._objects(volume.volume).wait_until_ready()
 
     async def _stop_outdated(self, old: Applied | None, new: ServedVolume) -> Applied | None:
         """Returns the settings of the units that still run."""
@@ -218,7 +241,8 @@ class ServedVolumes:
         await self.withdraw_address(volume)
         if applied is not None:
             # Without an address, nothing else keeps them from answering.
-            await self._systemd.kill(applied.volume.serving.units)
+            units = (*plan.object_servers(applied.volume), *applied.volume.serving.units)
+            await self._systemd.kill(units)
 
     async def stop(self, volume: ServedVolume) -> None:
         directory = self._directory(volume.volume)
@@ -255,7 +279,7 @@ class ServedVolumes:
 
 def _missing_packages() -> dict[str, str]:
     is_debian = Path("/etc/debian_version").exists()
-    return {
+    return objects.missing_packages(is_debian=is_debian) | {
         server: deb if is_debian else rpm
         for server, (programs, deb, rpm) in _SERVERS.items()
         if not all(Path("/usr/sbin", each).exists() for each in programs)

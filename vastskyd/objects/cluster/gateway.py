@@ -1,0 +1,227 @@
+"""The gateway on a served volume: a single process, which vastskyd queries through a socket.
+
+It listens before it reaches the index, so that clients wait during a failover. It follows the
+index and the sets from head to head without a restart.
+"""
+
+import asyncio
+import logging
+import os
+import signal
+import socket
+import ssl
+from collections.abc import Awaitable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, closing, suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import uvloop
+
+# Imported at the start, because a package upgrade replaces the modules under a running gateway.
+import vastskyd.objects.sets.remote
+import vastskyd.objects.sets.server  # noqa: F401
+from vastskyd.model.cluster.object_services import LOCATED_MAX, LocatedVersion
+from vastskyd.model.protocol import object_units
+from vastskyd.model.protocol.object_units import ControlReply, ControlRequest, UnitSettings
+from vastskyd.objects import gateway
+from vastskyd.objects.cluster import plan
+from vastskyd.objects.cluster.monitor import Monitor
+from vastskyd.objects.cluster.unit import lock_volume, read_settings, reporting
+from vastskyd.objects.errors import (
+    ConfigError,
+    InvalidArgumentError,
+    NoSuchBucketError,
+    StoreError,
+    UnavailableError,
+)
+from vastskyd.objects.index.postgres import PostgresDatabase
+from vastskyd.objects.program import sockets
+from vastskyd.objects.program.supervisor import notify
+from vastskyd.objects.program.worker import serve_http
+from vastskyd.objects.s3.server import create_server
+from vastskyd.objects.sets.tls import create_context
+from vastskyd.objects.spread.http import create_http_server
+from vastskyd.objects.spread.operations import Operations, prepare_bucket
+from vastskyd.objects.spread.rpc import serve_rpc
+from vastskyd.objects.store import Store
+
+_POLL_S: Final = 1.0
+_OPEN_S: Final = 5.0
+# A gateway stops when its volume moves, and the next head waits for that.
+_STOP_WAIT_S: Final = 3.0
+_REQUEST_BYTES_MAX: Final = 16 * 1024
+_NAME_CHARACTERS_MAX: Final = 255
+
+log = logging.getLogger(__name__)
+
+
+def run(directory: Path, *, require_mount: bool) -> None:
+    with reporting(directory / object_units.GATEWAY_PROBLEM_FILE):
+        settings = read_settings(directory)
+        volume = lock_volume(settings, require_mount=require_mount)
+        uvloop.run(_Gateway(directory, settings, volume).serve())
+
+
+class _Gateway:
+    def __init__(self, directory: Path, settings: UnitSettings, volume: Path) -> None:
+        self._directory = directory
+        self._volume = volume
+        self._service = service = settings.service
+        self._settings_state: object = None
+        self._options = plan.store_options(service, volume, tls := plan.tls_files(directory))
+        index_tls = None if service.index_url else create_context(tls, server=False)
+        self._index = PostgresDatabase(plan.index_url(service), self._options.wait_s, index_tls)
+        self._s3_tls = self._load_s3_identity() if service.s3_identity else None
+        self._s3 = sockets.listen_everywhere(settings.address, service.s3_port)
+        ports = (service.spread.rpc_port, service.spread.http_port) if service.spread else (0, 0)
+        self._rpc, self._http = (sockets.listen_everywhere(settings.address, p) for p in ports)
+        self._store: Store | None = None
+        self._monitor: Monitor | None = None
+        self._started = False
+        self._start_problem = self._settings_problem = ""
+
+    def _load_s3_identity(self) -> ssl.SSLContext:
+        def use_latest(connection: ssl.SSLObject, *_: object) -> None:
+            connection.context = self._s3_tls or context
+
+        path = self._directory / object_units.S3_IDENTITY_FILE
+        context = sockets.load_certificate(path, path)
+        context.sni_callback = use_latest
+        return context
+
+    async def serve(self) -> None:
+        path = self._directory / object_units.GATEWAY_SOCKET
+        path.unlink(missing_ok=True)
+        control = socket.socket(socket.AF_UNIX)
+        control.bind(str(path))
+        path.chmod(0o666)  # vastskyd cannot override permissions
+        server = await asyncio.start_unix_server(
+            self._answer, sock=control, limit=_REQUEST_BYTES_MAX
+        )
+        work = asyncio.create_task(self._work())
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, work.cancel)
+        (self._directory / object_units.GATEWAY_PROBLEM_FILE).unlink(missing_ok=True)
+        notify("READY=1")
+        with closing(server), suppress(asyncio.CancelledError):
+            await work
+
+    async def _work(self) -> None:
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(self._index.close)
+            await stack.enter_async_context(gateway.running([("Reload", self._reload, _POLL_S)]))
+            for step in (self._open_index, self._open_store, self._open_spread):
+                while not await self._try(step(stack)):  # noqa: ASYNC110
+                    await asyncio.sleep(_POLL_S if self._start_problem else 0)
+            self._started = True
+            log.info("The gateway is ready.")
+            await asyncio.Event().wait()
+
+    async def _try(self, step: Awaitable[None]) -> bool:
+        """An administrator can repair the index or the bucket, so no failure is final."""
+        problem = ""
+        try:
+            await step
+            return True
+        except UnavailableError:
+            return False
+        except StoreError as error:
+            if (problem := str(error)) != self._start_problem:
+                log.error("%s", problem)
+            return False
+        finally:
+            self._start_problem = problem
+
+    async def _open_index(self, _: AsyncExitStack) -> None:
+        await self._index.open(_OPEN_S, create=self._service.new)
+
+    async def _open_store(self, stack: AsyncExitStack) -> None:
+        config = plan.store_config(self._service.config)
+        opening = gateway.assemble(self._options, self._index, config)
+        self._store = store = await stack.enter_async_context(opening)
+        store.configure(plan.store_config(self._service.config))  # it may have changed meanwhile
+        holds_index = not (self._service.set_id or self._service.index_url)
+        self._monitor = monitor = Monitor(store, self._volume, holds_index=holds_index)
+        await stack.enter_async_context(gateway.running(monitor.jobs(_POLL_S)))
+        for listener in self._s3:
+            server = monitor.count_requests(create_server(store))
+            front = serve_http(server, listener, self._s3_tls, _STOP_WAIT_S)
+            await stack.enter_async_context(front)
+
+    async def _open_spread(self, stack: AsyncExitStack) -> None:
+        if self._service.spread is None or self._store is None:
+            return
+        options = plan.spread_options(self._service.spread)
+        await prepare_bucket(self._store, options)
+        fronts: list[AbstractAsyncContextManager[None]] = []
+        for rpc, http in zip(self._rpc, self._http, strict=True):
+            operations = Operations(self._store, options, sockets.address_of(http))
+            fronts.append(serve_http(create_http_server(operations), http, None, _STOP_WAIT_S))
+            fronts.append(serve_rpc(operations, rpc, _STOP_WAIT_S))
+        for front in fronts:
+            await stack.enter_async_context(front)
+
+    async def _reload(self) -> None:
+        """vastskyd replaces the file atomically, and restarts the unit for any other change."""
+        status = os.stat(self._directory / object_units.SETTINGS_FILE)
+        if (state := (status.st_ino, status.st_ctime_ns)) == self._settings_state:
+            return
+        self._settings_state, self._settings_problem = state, ""
+        try:
+            old, self._service = self._service, read_settings(self._directory).service
+            self._index.move(plan.index_url(self._service))
+            if self._store:
+                self._store.configure(plan.store_config(self._service.config))
+            if self._s3_tls and self._service.s3_identity not in (None, old.s3_identity):
+                self._s3_tls = self._load_s3_identity()
+        except ConfigError as error:
+            self._settings_problem = str(error)
+            raise
+
+    async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer), suppress(OSError, ValueError, msgspec.DecodeError):
+            async with asyncio.timeout(object_units.CONTROL_TIMEOUT_S):
+                request = msgspec.json.decode(await reader.readline(), type=ControlRequest)
+                with suppress(ConfigError):  # the reply has it
+                    await self._reload()
+                reply = self._status()
+                if request.locate and self._store and not reply.waiting:
+                    reply = await _locate(self._store, *request.locate)
+                writer.write(msgspec.json.encode(reply) + b"\n")
+                await writer.drain()
+
+    def _status(self) -> ControlReply:
+        waiting = self._index.problem() or ("" if self._started else "The gateway is starting.")
+        problem = self._settings_problem or self._start_problem or self._set_problem()
+        if self._monitor is None:
+            return ControlReply(waiting=waiting, problem=problem)
+        return ControlReply(waiting=waiting, problem=problem, report=self._monitor.report())
+
+    def _set_problem(self) -> str:
+        own = self._store.sets.own() if self._store else None
+        if own is None or own.is_present:
+            return ""
+        return (
+            f"the files of set {own.id} are missing from {self._volume}; restore its volume from a"
+            " snapshot or a backup"
+        )
+
+
+async def _locate(store: Store, bucket: str, key: str) -> ControlReply:
+    try:
+        found = await store.locate(bucket, key.encode(), LOCATED_MAX)
+    except (NoSuchBucketError, InvalidArgumentError):
+        return ControlReply(no_such_bucket=True)
+    except StoreError as error:
+        return ControlReply(problem=str(error))
+    versions = (
+        LocatedVersion(
+            version_id=each.info.version_id,
+            modified_ms=each.info.modified_ms,
+            size_bytes=each.info.size,
+            name=each.info.vname.decode(errors="replace")[:_NAME_CHARACTERS_MAX],
+            sets=each.sets,
+        )
+        for each in found
+    )
+    return ControlReply(versions=tuple(versions))

@@ -1,0 +1,43 @@
+"""What the gateway's and the index's units share."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import msgspec
+
+from vastskyd.model.protocol.object_units import SETTINGS_FILE, UnitSettings
+from vastskyd.objects.errors import ConfigError, StoreError
+from vastskyd.objects.program.directory import lock_directory
+
+
+def read_settings(directory: Path) -> UnitSettings:
+    path = directory / SETTINGS_FILE
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=UnitSettings)
+    except (OSError, msgspec.DecodeError) as error:
+        raise ConfigError(f"cannot read {path}: {error}") from error
+
+
+def mounted_volume(settings: UnitSettings, *, require_mount: bool) -> Path:
+    if require_mount and not os.path.ismount(settings.mount):
+        raise ConfigError(f"{settings.mount} is not a mount point")
+    return Path(settings.mount)
+
+
+def lock_volume(settings: UnitSettings, *, require_mount: bool) -> Path:
+    volume = mounted_volume(settings, require_mount=require_mount)
+    lock_directory(volume)
+    return volume
+
+
+@contextmanager
+def reporting(problem_file: Path) -> Iterator[None]:
+    """Leaves the reason for a failed start where vastskyd reads it."""
+    try:
+        yield
+    except (StoreError, OSError) as error:
+        with suppress(OSError):
+            problem_file.write_text(str(error), encoding="utf-8", errors="replace")
+        raise ConfigError(str(error)) from error

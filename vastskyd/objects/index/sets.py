@@ -1,0 +1,63 @@
+"""Operations on the state of sets and of the index's own volume, which are rows of `timers`."""
+
+from collections.abc import Collection
+from typing import Final
+
+from vastskyd.objects.errors import UnavailableError
+from vastskyd.objects.index.database import Session, now_ms
+
+INDEX_SPACE: Final = "index space"
+# Inline data leaves this much of the index's volume for the log and for the rows of files.
+_RESERVE_SHARE: Final = 0.3
+_RESERVE_BYTES_MAX: Final = 2 * 1024**3
+_SPACE_STEP_BYTES: Final = 1024 * 1024
+
+
+async def is_initialized(session: Session, set_id: int) -> bool:
+    return bool(await session.run("SELECT 1 FROM sets WHERE id = $1", set_id))
+
+
+async def claim(session: Session, set_id: int, token: int) -> None:
+    """Records the directory that is to become the set, unless another one has claimed the ID."""
+    sql = "INSERT INTO sets VALUES ($1) ON CONFLICT DO NOTHING RETURNING 1"
+    if await session.run(sql, set_id):
+        await session.run("INSERT INTO timers VALUES ($1, $2)", f"claim {set_id}", token)
+
+
+async def claimed_token(session: Session, set_id: int) -> int:
+    rows = await session.run("SELECT time_ms FROM timers WHERE name = $1", f"claim {set_id}")
+    return int(rows[0][0]) if rows else 0
+
+
+async def close_if_empty(session: Session, set_id: int) -> bool:
+    """Returns whether the set has no files. It then gets none until it is reopened, even from a
+    gateway that does not know that it is draining."""
+    await session.lock()
+    if await session.run("SELECT 1 FROM files WHERE set_id = $1 LIMIT 1", set_id):
+        return False
+    sql = "INSERT INTO timers VALUES ($1, $2) ON CONFLICT DO NOTHING"
+    await session.run(sql, f"closed {set_id}", now_ms())
+    return True
+
+
+async def reopen(session: Session, set_id: int) -> None:
+    await session.run("DELETE FROM timers WHERE name = $1", f"closed {set_id}")
+
+
+async def check_open(session: Session, set_ids: Collection[int]) -> int:
+    """Raises UnavailableError for a closed set. Returns the sweep horizon, to save a round trip."""
+    marks = ", ".join(f"${position + 1}" for position in range(len(set_ids)))
+    sql = f"""SELECT sweep_horizon_ms, (SELECT count(*) FROM timers WHERE name IN ({marks}))
+        FROM store"""
+    ((horizon_ms, closed),) = await session.run(sql, *(f"closed {each}" for each in set_ids))
+    if closed:
+        raise UnavailableError("The data was written to a set that has been drained.")
+    return int(horizon_ms)
+
+
+async def record_index_space(session: Session, size_bytes: int, free_bytes: int) -> None:
+    """Tells all gateways how much inline data the index still accepts."""
+    left_bytes = max(0, free_bytes - min(int(size_bytes * _RESERVE_SHARE), _RESERVE_BYTES_MAX))
+    sql = """INSERT INTO timers VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET time_ms = $2
+        WHERE timers.time_ms <> $2"""
+    await session.run(sql, INDEX_SPACE, left_bytes - left_bytes % _SPACE_STEP_BYTES)
