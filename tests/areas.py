@@ -44,6 +44,7 @@ AREAS = {
         " vastsky-mount@ vastsky-net@ vastsky-address@",
         "/test_share /test_serve_",
     ),
+    "objects": Area("object store_ stores.py vastsky-gateway@ vastsky-index@", "/test_objects_"),
     "backups": Area("backup", "/test_backups_"),
     "disks": Area(
         "vastskyd/storage/ vastskyd/udev/ rules.d/ /disk",

@@ -143,11 +143,11 @@ def build_golden(base: Path, work: Path) -> None:
     write_json(work / "image.json", {"release": release})
 
 
-def ensure_image() -> Image:
-    """The image for this version of the lab; built when it is not in the cache."""
+def ensure_image(more: Sequence[str] = ()) -> Image:
+    """Returns the image with these additional Debian packages, and builds it if necessary."""
     here = Path(__file__).parent
-    key = digest(root_key(), here / "agent.py", here / "guestroot.py", here / "image.py")
-    root = ensure_root()
+    key = digest(root_key(more), here / "agent.py", here / "guestroot.py", here / "image.py")
+    root = ensure_root(more)
     golden = build_once(
         "golden",
         key,

@@ -62,11 +62,15 @@ def sweep() -> None:
 class Lab:
     """Several guests; use as a context manager, or call up and down."""
 
-    def __init__(self, name: str = "", memory_mib: int = DEFAULT_MEMORY_MIB) -> None:
+    def __init__(
+        self, name: str = "", memory_mib: int = DEFAULT_MEMORY_MIB, packages: Sequence[str] = ()
+    ) -> None:
+        """Additional Debian `packages` get an image of their own."""
         self.name = name or f"{os.getpid()}-{next(NUMBERS)}"
         if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,40}", self.name):
             raise LabError(f"lab name {self.name!r}: use letters, digits, dots and dashes")
         self.memory_mib = memory_mib
+        self.packages = packages
         self.folder = labs_dir() / self.name
         self.segments = Segments(namespace_name(self.name))
         self.guests: dict[str, Guest] = {}
@@ -103,7 +107,7 @@ class Lab:
         wanted = dict(hosts) if isinstance(hosts, Mapping) else dict.fromkeys(hosts, ())
         if not 0 < len(wanted) <= MAX_GUESTS:
             raise LabError(f"a lab must have 1 to {MAX_GUESTS} hosts, not {len(wanted)}")
-        template = ensure_installed(ensure_template(self.memory_mib), debs)
+        template = ensure_installed(ensure_template(self.memory_mib, self.packages), debs)
         sweep()
         begun = time.monotonic()
         self._claim()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -130,13 +130,13 @@ def build(work: Path, template: Template) -> None:
         guest.run(WARM, timeout_s=300)
 
 
-def ensure_template(memory_mib: int = DEFAULT_MEMORY_MIB) -> Template:
-    """The template for this lab and this much memory; made when it is not in the cache."""
+def ensure_template(memory_mib: int = DEFAULT_MEMORY_MIB, more: Sequence[str] = ()) -> Template:
+    """Returns the template with this memory and these additional packages, built if necessary."""
     check_machine()
     require_host()
     with ThreadPoolExecutor() as pool:
         unpacking = pool.submit(ensure_emulator)
-        image, emulator = ensure_image(), unpacking.result()
+        image, emulator = ensure_image(more), unpacking.result()
     accel = choose_accel(emulator, image)
     key = template_key(emulator, image, accel, memory_mib)
     template = Template(key, image, emulator, accel, memory_mib, cache_dir() / f"template-{key}")

@@ -1,0 +1,173 @@
+"""An object store on three hosts with all roles, under a client that verifies every answer.
+
+The tests build on each other.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tools.cluster.cluster import Cluster, eventually, unite
+from tools.cluster.hosts import MANAGER, MIB, Hosts
+from tools.cluster.s3_client import BUCKET, Client, verifying_client
+from tools.lab.guest import Disk
+from tools.lab.lab import Lab
+from vastskyd.model.api import views
+
+pytestmark = pytest.mark.lab
+
+INDEX_HEAD, SET_HEAD = "head2", "head3"
+DISK = "nvme0"
+ADDRESS = "10.77.0.220"
+JOB_S = 900
+MEMORY_MIB = 640
+PACKAGES = (
+    "postgresql",
+    *(f"python3-{name}" for name in ("aiohttp", "asyncpg", "awscrt", "msgpack", "uvloop")),
+)
+OWN_SERVER = "pg_lsclusters --no-header; cat /var/lib/postgresql/*/main/postmaster.pid"
+LEFTOVERS = f"""\
+ls /run/vastsky/served
+grep /srv/vastsky /proc/mounts
+ip -oneline address show to {ADDRESS}
+pgrep -a -u vastsky-objects
+true
+"""
+
+
+class Site(Cluster):
+    access: views.StoreAccess
+    client: Client
+    own_server: str
+
+    def store(self) -> views.StoreView:
+        return self.hosts.look(views.StoreList, "ListStores").stores[0]
+
+    def wait_until_served(self, *heads: str) -> None:
+        """`heads` are those of the index and of the sets."""
+
+        def is_served() -> bool:
+            store = self.store()
+            found = tuple(part.head for part in (store.index, *store.sets))
+            return found == heads and store.state is views.StoreState.SERVING
+
+        eventually(f"{heads} serve the store", is_served, 300)
+
+    def places(self, key: str) -> list[tuple[int, str]]:
+        found = self.hosts.ask(views.ObjectVersionList, f"objects locate media {BUCKET}/{key}")
+        return [(place.set_id, place.head) for place in found.versions[0].places]
+
+    def gateway_runs(self, head: str) -> str:
+        return self[head].run("systemctl show -P InvocationID 'vastsky-gateway@*'").stdout
+
+    def restore(self, head: str) -> None:
+        self.power_on(head)
+        self.online(180)
+        for part in (self.store().index, *self.store().sets):
+            self.healthy(part.volume, limit_s=300)
+
+
+@pytest.fixture(scope="module")
+def site(debs: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    names = (MANAGER, INDEX_HEAD, SET_HEAD)
+    client_deb = next(deb for deb in debs if deb.name.startswith("vastsky-client_"))
+    objects_deb = client_deb.with_name(client_deb.name.replace("client", "objects"))
+    with Lab(memory_mib=MEMORY_MIB, packages=PACKAGES) as lab:
+        hosts = Hosts(lab, heads=names, stores=())
+        plan = {name: [Disk(DISK, 1024 * MIB)] for name in names}
+        lab.up(plan, (*debs, objects_deb), hosts.prepare)
+        unite(hosts, DISK)
+        made = Site(lab, hosts)
+        made.own_server = lab[INDEX_HEAD].run(OWN_SERVER).stdout
+        create = (
+            f"objects create media 192M --index-size 256M --address {ADDRESS}/24"
+            f" --head {INDEX_HEAD} --standby {SET_HEAD}"
+        )
+        made.access = access = hosts.ask(views.StoreAccess, create, timeout_s=JOB_S)
+        ca_file = tmp_path_factory.mktemp("objects") / "ca.pem"
+        ca_file.write_text(access.store.ca_certificate)
+        arguments = (access.store.endpoint, str(ca_file), access.key_id, access.secret)
+        with verifying_client(lab.segments.reach("A"), *arguments) as made.client:
+            yield made
+
+
+def test_one_command_gives_a_store_with_tls(site: Site) -> None:
+    assert site.access.store.endpoint == f"https://{ADDRESS}:9000"
+    assert site.client.check()["failures"] == 0
+    head = site[INDEX_HEAD]
+    assert "online" in site.own_server
+    assert head.run(OWN_SERVER).stdout == site.own_server
+    assert head.run("stat -c %u /srv/vastsky/media-*").stdout.split() == ["60998"] * 2
+    head.put("/root/secret", site.access.secret.encode(), 0o600)
+    shown = "(journalctl -b -o cat; cat /proc/[0-9]*/cmdline) | grep -acF -f /root/secret"
+    assert head.run(shown, 120, check=False).stdout == "0\n"
+
+
+def test_a_second_set_is_used_without_a_restart(site: Site) -> None:
+    runs = site.gateway_runs(INDEX_HEAD)
+    site.ctl(f"objects set add media 192M --head {SET_HEAD} --standby {MANAGER}", JOB_S)
+    site.client.check()
+    assert site.gateway_runs(INDEX_HEAD) == runs
+    assert site.places("first") == [(1, INDEX_HEAD)]
+
+    def all_are_busy() -> bool:
+        front, *sets = site.hosts.ask(views.StoreStatistics, "objects top media --once").parts
+        return len(sets) == 2 and all(each.writes and each.items for each in sets) and front.reads
+
+    eventually("both sets have files", all_are_busy, 120)
+
+
+def test_a_sets_head_loses_power(site: Site) -> None:
+    runs = site.gateway_runs(INDEX_HEAD)
+    site[SET_HEAD].kill()
+    site.wait_until_served(INDEX_HEAD, INDEX_HEAD, MANAGER)
+    print(f"after the loss of a set's head: {site.client.check()}")
+    assert site.gateway_runs(INDEX_HEAD) == runs
+    site.restore(SET_HEAD)
+
+
+def test_the_head_of_the_index_loses_power(site: Site) -> None:
+    runs = site.gateway_runs(MANAGER)
+    site.client.check()
+    site[INDEX_HEAD].kill()
+    site.wait_until_served(SET_HEAD, SET_HEAD, MANAGER)
+    print(f"after the loss of the index's head: {site.client.check()}")
+    assert site.gateway_runs(MANAGER) == runs
+    site.restore(INDEX_HEAD)
+
+
+def test_a_set_is_drained_and_removed(site: Site) -> None:
+    site.ctl("objects set remove media 1", JOB_S)
+    site.client.check()
+    assert site.places("first") == [(2, MANAGER)]
+    assert [part.id for part in site.store().sets] == [2]
+
+
+def test_the_store_is_a_backup_target(site: Site) -> None:
+    host, access = site[MANAGER], site.access
+    files = {
+        "ca": access.store.ca_certificate,
+        "secret": access.secret,
+        "password": "horse-battery",
+    }
+    for name, text in files.items():
+        host.put(f"/root/{name}", text.encode(), 0o600)
+    site.ctl(
+        f"backup target add s3 s3:{access.store.endpoint}/backups --s3-access-key {access.key_id}"
+        " --s3-secret-key-file /root/secret --ca-file /root/ca --password-file /root/password",
+        JOB_S,
+    )
+    site.ctl("volume create data 8M --attach", 180)
+    host.run("dd if=/dev/urandom of=/dev/vastsky/data bs=1M count=2 iflag=fullblock conv=fsync")
+    site.ctl("backup create data", JOB_S)
+    site.ctl(f"backup restore {site.volume('data').backups[0].last_backup} restored", JOB_S)
+    site.ctl(f"volume attach restored {MANAGER}", 180)
+    host.run("cmp /dev/vastsky/data /dev/vastsky/restored", 120)
+
+
+def test_a_deleted_store_leaves_nothing(site: Site) -> None:
+    site.client.check()
+    site.ctl("objects delete media --yes", JOB_S)
+    for name in site.all:
+        assert site[name].run(LEFTOVERS).stdout == ""
