@@ -120,6 +120,7 @@ const JOBS = {
     ...BACKUP_JOBS,
     share: _("Configuring share $0"),
     store: _("Configuring object store $0"),
+    revoke: _("Restricting access to $0"),
     drain: _("Draining $0"),
     enrol: _("Enrolling disk $0"),
     retire: _("Retiring disk $0"),

@@ -47,12 +47,14 @@ async def store_view(cluster: SimCluster, name: str = "media") -> views.StoreVie
     return found.stores[0]
 
 
-async def until_state(cluster: SimCluster, state: str, within_s: float = 120) -> views.StoreView:
+async def until_state(
+    cluster: SimCluster, state: str, within_s: float = 120, name: str = "media"
+) -> views.StoreView:
     async def has_it() -> bool:
-        return (await store_view(cluster)).state == state
+        return (await store_view(cluster, name)).state == state
 
     await cluster.until(f"the store is {state}", within_s, has_it)
-    return await store_view(cluster)
+    return await store_view(cluster, name)
 
 
 def gateways(cluster: SimCluster) -> dict[str, tuple[str, ObjectService]]:

@@ -24,6 +24,8 @@ SAMPLE = {
     "two-hosts/served/rollback": DONE,
     "two-hosts/mounted/maintain-head": DONE,
     "two-hosts/host-down-with-mount/serve-mount": DONE,
+    "two-hosts/with-store/maintain-head": DONE,
+    "two-hosts/host-down/create-store": REFUSED,
     "two-hosts/host-down/adopt-share": DONE,
     "two-hosts/host-down/create-share": REFUSED,
     "two-hosts/changing-transport/maintain-head": DONE,

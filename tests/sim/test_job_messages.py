@@ -2,9 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import pytest
 
+from tests.sim import stores
 from tests.sim.backups import BACK_UP, PASSWORD, URL
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
 from tests.sim.test_cluster import simulate
@@ -76,6 +78,23 @@ def on_target(request: Record) -> Start:
     return start
 
 
+def on_store(request: Record) -> Start:
+    async def start(cluster: SimCluster) -> tuple[Job, str]:
+        await cluster.do(stores.new_store(head="h2", standby=()))
+        await cluster.do(stores.new_key())
+        await cluster.do(stores.new_set(head="h2", standby=()))
+        cluster.world.freeze("h2")
+        return await cluster.start_job(request), "h2"
+
+    return start
+
+
+OF_STORES = [
+    (JobKind.STORE, on_store(stores.new_key("bob"))),
+    (JobKind.REVOKE, on_store(requests.RemoveStoreKey(store="media", name="alice"))),
+    (JobKind.DRAIN, on_store(stores.removal(1))),
+    (JobKind.DELETE, on_store(requests.DeleteStore(store="media"))),
+]
 ADD_TARGET = requests.AddBackupTarget(name="nas", url=URL, password=PASSWORD, head="h2")
 H2 = NodeId("h2")
 STARTS: list[tuple[JobKind, Start]] = [
@@ -112,22 +131,29 @@ async def message_of(cluster: SimCluster, job: Job) -> str:
 
 
 def test_all_job_kinds_are_covered() -> None:
-    assert {kind for kind, _ in STARTS} == set(JobKind)
+    assert {kind for kind, _ in (*STARTS, *OF_STORES)} == set(JobKind)
+
+
+async def names_the_host(kind: JobKind, start: Start, cluster: SimCluster) -> None:
+    job, host = await start(cluster)
+    assert job.kind is kind
+    cluster.world.power_cut(host)
+    for _ in range(20):
+        message = await message_of(cluster, job)
+        await asyncio.sleep(1)
+    assert host in message
+    assert "unreachable" in message
 
 
 @pytest.mark.parametrize(("kind", "start"), STARTS, ids=[kind for kind, _ in STARTS])
 def test_job_names_the_unreachable_host_that_it_waits_for(kind: JobKind, start: Start) -> None:
-    async def body(cluster: SimCluster) -> None:
-        job, host = await start(cluster)
-        assert job.kind is kind
-        cluster.world.power_cut(host)
-        for _ in range(20):
-            message = await message_of(cluster, job)
-            await asyncio.sleep(1)
-        assert host in message
-        assert "unreachable" in message
+    simulate(partial(names_the_host, kind, start), lambda: SimCluster(1))
 
-    simulate(body, lambda: SimCluster(1))
+
+@pytest.mark.long
+@pytest.mark.parametrize(("kind", "start"), OF_STORES, ids=[kind for kind, _ in OF_STORES])
+def test_job_of_a_store_names_the_unreachable_host(kind: JobKind, start: Start) -> None:
+    simulate(partial(names_the_host, kind, start), lambda: SimCluster(1, disk_bytes=512 * MIB))
 
 
 def test_attach_names_the_legs_that_it_lacks() -> None:

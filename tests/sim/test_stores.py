@@ -150,7 +150,6 @@ REFUSED_CHANGES = [
     (requests.RenameVolume(volume="media-index", name="x"), ConflictError, "belongs to"),
     (requests.StopServing(volume="media-index"), ConflictError, "belongs to"),
     (requests.ServeMount(volume="media-set-1"), ConflictError, "belongs to"),
-    (requests.RollBackVolume(volume="media-set-1", snapshot="s"), ConflictError, "loses objects"),
 ]
 
 
@@ -159,14 +158,15 @@ def test_requests_that_would_damage_a_store_are_refused() -> None:
         await cluster.do(new_store())
         assert (await store_view(cluster)).index.copies == 2
         await cluster.do(new_key())
-        await cluster.detach("media-set-1")
-        await cluster.attach("media-set-1", "n2")
-        await until_state(cluster, "serving")
         before = cluster.state().volumes
         for request, error, message in REFUSED_CHANGES:
             with pytest.raises(error, match=message):
                 await cluster.ask(request)
         assert cluster.state().volumes == before
+        await cluster.do(requests.CreateSnapshot(volume="media-set-1", name="s"))
+        await cluster.detach("media-set-1")
+        with pytest.raises(ConflictError, match="loses objects"):
+            await cluster.ask(requests.RollBackVolume(volume="media-set-1", snapshot="s"))
 
     simulate(body, hosts=2)
 

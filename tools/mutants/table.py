@@ -15,6 +15,7 @@ from tools.mutants import (
     quorum,
     recovery,
     running,
+    stores,
 )
 
 MUTANTS = (
@@ -32,4 +33,5 @@ MUTANTS = (
     *recovery.MUTANTS,
     *progress.MUTANTS,
     *objects.MUTANTS,
+    *stores.MUTANTS,
 )

@@ -276,7 +276,9 @@ class HeadRole:
     async def introduce(self, inventory: HostInventory) -> HostInventory:
         """Returns the inventory with the volumes that this head runs."""
         stacks = tuple(
-            msgspec.structs.replace(each, share=self._server.share(each.volume))
+            msgspec.structs.replace(
+                each, share=self._server.share(each.volume), grants=self._server.grants(each.volume)
+            )
             for each in stacks_in(await observe(self._kernel))
         )
         return msgspec.structs.replace(inventory, stacks=stacks)

@@ -221,6 +221,12 @@ class VolumeServer:
         share = None if present is None else present.serving.share
         return share if share is not None and share.protocols else None
 
+    def grants(self, volume: VolumeId) -> tuple[str, ...] | None:
+        """Returns the access that the volume's gateway grants, if it has one."""
+        services = self._services.get(volume)
+        present = None if services is None else services.present
+        return None if present is None or present.objects is None else present.objects.grants()
+
     def with_report(self, spec: VolumeSpec, status: VolumeStatus) -> VolumeStatus:
         """Returns the status with the report of the volume's services, if it has any."""
         services = self._services.get(spec.id)

@@ -3,7 +3,7 @@
 import asyncio
 import math
 
-from tests.sim import backups
+from tests.sim import backups, stores
 from tests.sim.cross.scenario import IQN, SETTLE_S, Scenario, Setup
 from tests.sim.invariants import possible_values
 from tests.sim.shares import add_user, new_share, served
@@ -272,6 +272,24 @@ class CreateShare(Operation):
         await self.cluster.do(requests.DeleteShare(volume="docs"))
 
 
+class CreateStore(Operation):
+    """Creates an object store, adds a key, replaces its set, and deletes it."""
+
+    needs_hosts = needs_space = True
+
+    async def start(self) -> Job:
+        return await self.cluster.start_job(stores.new_store(copies=self.scenario.setup.copies))
+
+    async def completed(self, job: Job | None) -> None:
+        cluster = self.cluster
+        stores.put(cluster, "a")
+        await cluster.do(stores.new_key())
+        await cluster.do(stores.new_set(copies=self.scenario.setup.copies))
+        await cluster.do(stores.removal(1))
+        assert await stores.sets_of(cluster, "a") == [2]
+        await cluster.do(requests.DeleteStore(store="media"))
+
+
 class _SetCopies(Operation):
     change = 0
 
@@ -414,6 +432,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "serve-mount": ServeMount,
     "adopt-share": AdoptShare,
     "create-share": CreateShare,
+    "create-store": CreateStore,
     "more-copies": MoreCopies,
     "fewer-copies": FewerCopies,
     "layout": ChangeLayout,

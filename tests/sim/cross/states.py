@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 
+from tests.sim import stores
 from tests.sim.cross import operations
 from tests.sim.cross.operations import Operation
 from tests.sim.cross.scenario import SETTLE_S, Scenario, Setup
@@ -57,6 +58,24 @@ class Served(State):
 
 class Mounted(Served):
     operation = operations.ServeMount
+
+
+class WithStore(State):
+    """The volume's head also serves an object store."""
+
+    def reason(self, operation: Operation) -> str:
+        is_emptying = isinstance(operation, operations.EmptyHead)
+        return "no other host" if is_emptying else ""  # the index has a copy on each of three hosts
+
+    async def begin(self) -> None:
+        copies, head = self.scenario.setup.copies, self.scenario.head
+        request = stores.new_store("other", copies=copies, head=head, address="192.0.2.21/24")
+        await self.cluster.do(request)
+
+    async def end(self) -> None:
+        await stores.until_state(self.cluster, "serving", name="other")
+        stores.put(self.cluster, "a", through="other-index")
+        await self.cluster.do(requests.DeleteStore(store="other"))
 
 
 # --- a host is unavailable --------------------------------------------------------------------
@@ -289,6 +308,7 @@ STATES: dict[str, type[State]] = {
     "with-snapshot": WithSnapshot,
     "served": Served,
     "mounted": Mounted,
+    "with-store": WithStore,
     "host-just-died": HostJustDied,
     "host-down": HostDown,
     "host-down-with-snapshot": HostDownWithSnapshot,

@@ -28,6 +28,7 @@ _WHY_NOT = {
     JobKind.CLONE: "copying a clone cannot be cancelled; delete the clone instead",
     JobKind.SHARE: "the share's settings are stored already; change or delete the share instead",
     JobKind.STORE: "the store's settings are stored already; revert the change instead",
+    JobKind.REVOKE: "the store's settings are stored already; revert the change instead",
     JobKind.DELETE: "a deletion cannot be cancelled",
     JobKind.MANAGE: "a change of managers cannot be cancelled; to revert it, set the previous"
     " managers again",

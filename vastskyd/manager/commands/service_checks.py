@@ -12,7 +12,7 @@ from vastskyd.model.ids import NodeId
 
 _Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 _NETWORKS_SHOWN = 8
-_JOB_KINDS = (JobKind.SHARE, JobKind.STORE, JobKind.DRAIN)
+_JOB_KINDS = (JobKind.SHARE, JobKind.STORE, JobKind.REVOKE, JobKind.DRAIN)
 _FEATURE = "serving a mounted volume"
 
 

@@ -10,7 +10,7 @@ from vastskyd.manager.commands.store_creation import changeable_store, check_loc
 from vastskyd.manager.rules.deletion import check_no_clones
 from vastskyd.manager.rules.store_certificates import renew_certificate
 from vastskyd.manager.rules.store_removal import begin_deletion, begin_set_deletion, drain_job
-from vastskyd.manager.rules.stores import start_store_job
+from vastskyd.manager.rules.stores import start_revocation, start_store_job
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import is_stopped
 from vastskyd.manager.state.stores import (
@@ -73,7 +73,10 @@ def set_store(context: PlanningContext, request: requests.SetStore) -> Job:
 def _changed(context: PlanningContext, old: Store, new: Store, what: str) -> Job:
     if new != old:
         context.event(Severity.INFO, "store-changed", new.id, f"object store {new.name} {what}")
-    return start_store_job(context, new)
+    is_restricted = not set(old.settings.keys) <= set(new.settings.keys) or (
+        old.settings.spread not in (None, new.settings.spread)
+    )
+    return (start_revocation if is_restricted else start_store_job)(context, new)
 
 
 def delete_store(context: PlanningContext, request: requests.DeleteStore) -> Job:
@@ -195,8 +198,8 @@ def remove_set(context: PlanningContext, request: requests.RemoveStoreSet) -> Jo
     if volume is not None:
         check_no_clones(context, volume)
     mount = volume and volume.serving and volume.serving.mount
-    # No gateway has run on a volume whose file system is not recorded yet.
-    is_empty = old.deleting or bool(mount and mount.create)
+    # Either flag shows that the set never got a file, but a database rebuild can revive one.
+    is_empty = old.deleting or bool(old.joining and mount and mount.create)
     if is_empty or request.force:
         if not is_empty:
             message = f"set {old.id} of object store {store.name} is removed by force"

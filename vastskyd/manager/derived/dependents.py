@@ -58,6 +58,8 @@ class Dependents:
                     self.nodes |= self._hosts_of([extent.id], extent)
                     source = source_volume(extent.disk)
                     self.add_volumes([extent.volume, *([source] if source else [])])
+                if new is None:
+                    self._follow_lost_leg(extent)
             case Volume():
                 self._follow_volume(old, new)
             case BackupTask():
@@ -65,6 +67,14 @@ class Dependents:
                     self.nodes |= {each[0] for each in (before, after) if each is not None}
             case Candidate(node=node) | Retired(node=node):
                 self.parts[node] = None
+
+    def _follow_lost_leg(self, extent: Extent) -> None:
+        """The other disks of a segment record where a failed leg is, until its disk is removed."""
+        volume = self._records.volumes.get(extent.volume)
+        for segment in () if volume is None else volume.all_segments():
+            if segment.index == extent.segment:
+                legs = [leg.extent for leg in segment.all_legs()]
+                self.nodes |= self._hosts_of(legs if extent.id in legs else ())
 
     def _follow_node(self, node: NodeId, old: Record | None, new: Record | None) -> None:
         self.parts[node] = None

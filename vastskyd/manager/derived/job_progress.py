@@ -190,7 +190,7 @@ def _share(context: PlanningContext, job: Job, volume: Volume) -> Progress:
 
 def _store(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     store = store_of(context.records, volume)
-    for each in () if store is None else job_awaits(context, store, volume):
+    for each in () if store is None else job_awaits(context, job, store, volume):
         what = part_name(store, each) if store else ""
         if each.attachment is None:
             return 0, f"{what}: {_create(context, job, each)[1]}"
@@ -314,6 +314,7 @@ _PROGRESS: Final[Mapping[JobKind, _Describe]] = {
     JobKind.CLONE: _of_volume(_change),
     JobKind.SHARE: _of_volume(_share),
     JobKind.STORE: _of_volume(_store),
+    JobKind.REVOKE: _of_volume(_store),
     JobKind.DRAIN: _of_volume(_drain),
     **dict.fromkeys(JOB_KINDS.values(), _backup),
     JobKind.MAINTAIN: _maintain,

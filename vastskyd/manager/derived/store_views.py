@@ -21,6 +21,7 @@ from vastskyd.manager.state.stores import (
 from vastskyd.model.api import views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListStores
+from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.store_checks import shown_url
 from vastskyd.model.cluster.stores import INDEX, StoreSet
@@ -156,6 +157,17 @@ def _spread_view(context: PlanningContext, store: Store) -> views.SpreadView | N
 
 def store_problems(context: PlanningContext) -> Iterator[views.Problem]:
     """A store whose volumes are all detached was stopped on purpose."""
+
+    def problem(kind: str, severity: Severity, volume: Volume, message: str) -> views.Problem:
+        return views.Problem(
+            kind=kind,
+            severity=severity,
+            subject_type=views.SubjectType.VOLUME,
+            subject=volume.id,
+            about=volume.name,
+            message=message,
+        )
+
     records = context.records
     for store in all_stores(records):
         state, why = store_state(context, store)
@@ -163,23 +175,18 @@ def store_problems(context: PlanningContext) -> Iterator[views.Problem]:
         what = f"object store {store.name}"
         if state is views.StoreState.FAILED or (state is views.StoreState.STOPPED and is_partly_up):
             message = f"{what} does not answer: {why}"
-            yield _problem("store-failed", Severity.ERROR, store.index, message)
+            yield problem("store-failed", Severity.ERROR, store.index, message)
+        elif state is views.StoreState.DELETING:
+            if not context.running_jobs(JobKind.DELETE, subject=store.id):
+                message = (
+                    f"{what} is partly deleted; repeat `vastskyctl objects delete {store.name}`"
+                )
+                yield problem("store-failed", Severity.ERROR, store.index, message)
         elif state is views.StoreState.DEGRADED:
             message = f"{what} is degraded: {why}"
-            yield _problem("store-degraded", Severity.ERROR, store.index, message)
+            yield problem("store-degraded", Severity.ERROR, store.index, message)
     for _, parts in sorted(records.indexes.store_parts.items()):
         for volume in (records.volumes[each] for each in sorted(parts)):
             if store_of(records, volume) is None:
                 message = f"volume {volume.name} is a set of an object store whose index is missing"
-                yield _problem("store-failed", Severity.ERROR, volume, message)
-
-
-def _problem(kind: str, severity: Severity, volume: Volume, message: str) -> views.Problem:
-    return views.Problem(
-        kind=kind,
-        severity=severity,
-        subject_type=views.SubjectType.VOLUME,
-        subject=volume.id,
-        about=volume.name,
-        message=message,
-    )
+                yield problem("store-failed", Severity.ERROR, volume, message)

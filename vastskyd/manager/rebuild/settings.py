@@ -5,12 +5,13 @@ from collections.abc import Iterator
 import msgspec
 
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
-from vastskyd.manager.rebuild.stores import settle_stores
+from vastskyd.manager.rebuild.stores import confirmed_access, settle_stores
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.shares import is_share
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import Share
 from vastskyd.model.cluster.volume_settings import VolumeSettings, settings_of
+from vastskyd.model.protocol.host_inventory import StackInventory
 
 _Checked = tuple[Share, tuple[str, ...]]
 """A share's settings, and notes for the user."""
@@ -20,24 +21,31 @@ def with_settings(
     volume: Volume,
     before: Volume | None,
     found: tuple[LocatedExtent, ...],
-    running: Share | None,
+    stack: StackInventory | None,
     *,
     has_missing_disk: bool,
 ) -> tuple[Volume, tuple[str, ...]]:
     """Returns the volume with the newest settings, and notes for the user. `before` is its record
-    in an earlier database, which may come from an old backup. `running` is the share that its head
-    serves. `has_missing_disk` refers to segment 0."""
+    in an earlier database, which may come from an old backup. `stack` is what its head
+    runs. `has_missing_disk` refers to segment 0."""
     copies = [] if before is None else [(before.segments[0].revision, settings_of(before))]
     copies += [(f.record.set_revision, f.record.settings) for f in found if f.record.settings]
     revision, newest = max(copies, key=lambda copy: copy[0], default=(0, VolumeSettings()))
     volume = msgspec.structs.replace(volume, **msgspec.structs.asdict(newest))
+    # A disk omits settings that do not fit, and so does a host of an older release.
+    was_omitted = any(f.record.set_revision > revision for f in found if f.record.segment == 0)
+    if volume.store is not None:
+        store, notes = confirmed_access(
+            volume.store,
+            None if stack is None else stack.grants,
+            may_be_outdated=has_missing_disk or was_omitted,
+        )
+        return msgspec.structs.replace(volume, store=store), notes
     serving = volume.serving
     if serving is None or serving.share is None:
         return volume, ()
-    # A disk omits settings that do not fit, and so does a host of an older release.
-    was_omitted = any(f.record.set_revision > revision for f in found if f.record.segment == 0)
-    if running is not None:
-        share, notes = _confirmed_by_head(volume.name, serving.share, running)
+    if stack is not None and stack.share is not None:
+        share, notes = _confirmed_by_head(volume.name, serving.share, stack.share)
     elif has_missing_disk or was_omitted:
         share, notes = _unconfirmed(volume.name, serving.share)
     else:

@@ -8,9 +8,37 @@ from collections.abc import Iterator
 import msgspec
 
 from vastskyd.manager.state.cluster_state import Transaction
-from vastskyd.manager.state.stores import Store, part_of, store_with_id
+from vastskyd.manager.state.stores import Store, gateway_key, part_of, store_with_id
+from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.records import Volume, VolumeState
-from vastskyd.model.cluster.stores import StoreSet
+from vastskyd.model.cluster.stores import StoreSet, StoreSettings
+
+
+def confirmed_access(
+    found: StoreSettings, grants: tuple[str, ...] | None, *, may_be_outdated: bool
+) -> tuple[StoreSettings, tuple[str, ...]]:
+    """Returns the settings without access that may have been revoked, and notes for the user.
+    `grants` is what the running gateway allows. Without it keys stay, because their secrets cannot
+    be restored."""
+    if grants is None and not may_be_outdated:
+        return found, ()
+    keys, what, notes = found.keys, f"object store {found.name}", []
+    if grants is None:
+        notes.append(
+            f"the settings of {what} may be outdated; check its keys with `vastskyctl objects key"
+            f" list {found.name}`, and remove those that were revoked"
+        )
+    else:
+        keys = tuple(key for key in keys if digest_of(gateway_key(key)) in grants)
+    spread = found.spread if found.spread and found.spread.grant() in (grants or ()) else None
+    if keys != found.keys or len(keys) + bool(spread) < len(grants or ()):
+        notes.append(
+            f"the disks and the head of {what} disagree, so it has lost access keys;"
+            f" `vastskyctl objects key list {found.name}` shows the others"
+        )
+    if spread != found.spread:
+        notes.append(f"the SpreadOSD API of {what} is turned off")
+    return msgspec.structs.replace(found, keys=keys, spread=spread), tuple(notes)
 
 
 def settle_stores(records: Transaction) -> Iterator[str]:

@@ -166,7 +166,7 @@ class _Rebuilding:
             volume,
             self._source.before.volumes.get(volume.id),
             found,
-            None if stack is None else stack.share,
+            stack,
             has_missing_disk=not legs or any(self._is_unseen(leg.extent) for leg in legs),
         )
         self._notes += notes

@@ -40,7 +40,7 @@ def begin_set_deletion(context: PlanningContext, store: Store, old: StoreSet) ->
 
 
 def begin_deletion(context: PlanningContext, volume: Volume) -> None:
-    for job in context.running_jobs(JobKind.STORE, subject=volume.id):
+    for job in context.running_jobs(JobKind.STORE, JobKind.REVOKE, subject=volume.id):
         context.fail_job(job, ConflictError(f"{job.about} is being deleted"))
     if volume.user_attachment() is not None:
         detach(context, volume)

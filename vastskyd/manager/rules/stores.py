@@ -34,6 +34,13 @@ def start_store_job(context: PlanningContext, store: Store, volume: Volume | Non
     return context.start_job(JobKind.STORE, subject, store.name if volume is None else volume.name)
 
 
+def start_revocation(context: PlanningContext, store: Store) -> Job:
+    """Like `start_store_job`, but the job fails if a gateway may still have the former settings."""
+    for job in context.running_jobs(JobKind.REVOKE, subject=store.id):
+        return job
+    return context.start_job(JobKind.REVOKE, store.id, store.name)
+
+
 def follow_stores(context: PlanningContext) -> None:
     if not context.records.indexes.store_parts:
         return
@@ -41,7 +48,7 @@ def follow_stores(context: PlanningContext) -> None:
         if not store.settings.deleting:
             _admit_sets(context, _record_index(context, renew_certificate(context, store)))
     for job in list(context.records.jobs.values()):
-        if job.state is JobState.RUNNING and job.kind is JobKind.STORE:
+        if job.state is JobState.RUNNING and job.kind in (JobKind.STORE, JobKind.REVOKE):
             try:
                 _follow_job(context, job)
             except VastskyError as error:
@@ -70,15 +77,26 @@ def _admit_sets(context: PlanningContext, store: Store) -> None:
             return  # `store` is outdated; the rules run again
 
 
-def job_awaits(context: PlanningContext, store: Store, volume: Volume) -> list[Volume]:
+def job_awaits(context: PlanningContext, job: Job, store: Store, volume: Volume) -> list[Volume]:
     """Returns the volumes that the job on `volume` waits for."""
     awaited = awaited_volumes(context, store)
-    if volume.id == store.id:
+    if job.kind is JobKind.REVOKE:
         return awaited
+    if volume.id == store.id:
+        return [each for each in awaited if not _is_left_behind(context, store, each)]
     # Gateways that have failed must not delay a new set, which may be meant to replace them.
     serving = [each for each in awaited if service_state(context, each) is ServiceState.SERVING]
     index = [each for each in awaited if each.id == store.id]
     return [*index, *([] if is_configured(context, volume) else [volume]), *serving]
+
+
+def _is_left_behind(context: PlanningContext, store: Store, volume: Volume) -> bool:
+    """Returns whether the volume is that of a set that is down, which must not block a change."""
+    own, state = store.set_on(volume.id), service_state(context, volume)
+    if state is ServiceState.FAILED and current_report(context, volume) is None:
+        return False
+    is_down = state in (ServiceState.FAILED, ServiceState.UNKNOWN, ServiceState.STALLED)
+    return own is not None and not own.joining and is_down
 
 
 def _follow_job(context: PlanningContext, job: Job) -> None:
@@ -91,7 +109,7 @@ def _follow_job(context: PlanningContext, job: Job) -> None:
     if is_stopped(store.index) and not store.settings.new and own is None:
         context.end_job(job, f"object store {store.name} is changed, but is stopped")
         return
-    awaited = job_awaits(context, store, volume)
+    awaited = job_awaits(context, job, store, volume)
     if is_stopped(store.index) or (awaited and awaited[0].id == store.id):
         _check_progress(context, job, store, store.index)  # the sets fail without it
     elif awaited:
@@ -100,7 +118,9 @@ def _follow_job(context: PlanningContext, job: Job) -> None:
     elif own is not None and not own.joining:
         context.end_job(job, f"set {own.id} of {store.name} is served by {head_of(volume)}")
     elif own is None and not _is_admitting(context, store):
-        context.end_job(job, f"object store {store.name} is served by {head_of(volume)}")
+        down = ", ".join(part_name(store, each) for each in awaited_volumes(context, store))
+        note = down and f"; the change has not reached {down}"
+        context.end_job(job, f"object store {store.name} is served by {head_of(volume)}{note}")
 
 
 def _is_admitting(context: PlanningContext, store: Store) -> bool:

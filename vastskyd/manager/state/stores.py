@@ -18,6 +18,7 @@ from vastskyd.model.cluster.stores import (
     SPREAD_HTTP_PORT,
     SPREAD_RPC_PORT,
     KeyPair,
+    StoreKey,
     StorePart,
     StoreSet,
     StoreSettings,
@@ -156,18 +157,15 @@ def _config(records: ClusterState, store: Store) -> GatewayConfig:
         sets=tuple(
             _route(records, store, each) for each in store.settings.sets if not each.deleting
         ),
-        keys=tuple(
-            GatewayKey(
-                id=key.id,
-                secret=key.secret,
-                name=key.name,
-                read_only=key.read_only,
-                buckets=key.buckets,
-            )
-            for key in store.settings.keys
-        ),
+        keys=tuple(map(gateway_key, store.settings.keys)),
         index_host=head_address(records, store.index) if port else "",
         index_port=port,
+    )
+
+
+def gateway_key(key: StoreKey) -> GatewayKey:
+    return GatewayKey(
+        id=key.id, secret=key.secret, name=key.name, read_only=key.read_only, buckets=key.buckets
     )
 
 

@@ -24,6 +24,7 @@ class JobKind(StrEnum):
     MAINTAIN = "maintain"  # a host is prepared for maintenance
     SHARE = "share"  # a share is started or changed
     STORE = "store"  # an object store is created or changed
+    REVOKE = "revoke"  # access to an object store is restricted
     DRAIN = "drain"  # a set of an object store is removed
     MANAGE = "manage"  # the set of managers changes
     TARGET = "target"  # a backup target is added

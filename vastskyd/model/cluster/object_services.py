@@ -70,6 +70,9 @@ class Spread(SparseRecord):
     at_time_s: int | None = None
     at_name: str | None = None
 
+    def grant(self) -> str:
+        return digest_of(Spread(**{key: getattr(self, key) for key in Spread.__struct_fields__}))
+
 
 class SpreadService(Spread, kw_only=True):
     """A gateway's SpreadOSD API, at the same addresses as its S3."""
@@ -108,6 +111,11 @@ class ObjectService(SparseRecord):
 
     def digest(self) -> str:
         return digest_of(self)
+
+    def grants(self) -> tuple[str, ...]:
+        """Returns a digest of each access key, and of the settings of the SpreadOSD API."""
+        spread = () if self.spread is None else (self.spread.grant(),)
+        return (*map(digest_of, self.config.keys), *spread)
 
 
 class GatewayReport(SparseRecord):

@@ -64,7 +64,7 @@ class SegmentInventory(SparseRecord):
 class StackInventory(SparseRecord):
     """A volume's device stack on a head. `exposed`: the top device exists and is writable."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"share": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"share": 2, "grants": 2}
 
     volume: VolumeId
     epoch: int
@@ -72,6 +72,8 @@ class StackInventory(SparseRecord):
     segments: tuple[SegmentInventory, ...] = ()
     share: Share | None = None
     """The settings with which the head serves the volume as a share."""
+    grants: tuple[str, ...] | None = None
+    """`ObjectService.grants` of its gateway, if it has one."""
 
 
 class HostInventory(SparseRecord):

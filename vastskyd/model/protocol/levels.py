@@ -38,6 +38,7 @@ ADDED_JOB_KINDS: Final = {
     JobKind.MANAGE: (1, JobKind.RETIRE),
     JobKind.SHARE: (2, JobKind.CREATE),
     JobKind.STORE: (2, JobKind.CREATE),
+    JobKind.REVOKE: (2, JobKind.CREATE),
     JobKind.DRAIN: (2, JobKind.RETIRE),
     JobKind.TARGET: (2, JobKind.CREATE),
     JobKind.BACKUP: (2, JobKind.CREATE),

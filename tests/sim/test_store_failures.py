@@ -1,0 +1,298 @@
+"""Tests object stores while hosts, services and the manager's database fail."""
+
+import asyncio
+
+import msgspec
+import pytest
+
+from tests.sim.cluster import SimCluster
+from tests.sim.stores import (
+    gateways,
+    new_key,
+    new_set,
+    new_store,
+    put,
+    removal,
+    sets_of,
+    simulate,
+    store_view,
+    until_state,
+)
+from tests.sim.test_recover import lose, recover
+from tests.sim.test_settings_recovery import RECORDED_S, reboot_all, settings
+from vastskyd.manager.rebuild import settings as rebuild_settings
+from vastskyd.manager.rebuild.stores import confirmed_access
+from vastskyd.manager.service import Manager
+from vastskyd.manager.state.node_status import NodeStatus
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError
+from vastskyd.simulator.kernel.gateways import INDEX_WAIT_S
+
+REVOKE = requests.RemoveStoreKey(store="media", name="alice")
+
+
+async def problems(cluster: SimCluster) -> dict[str, str]:
+    return {each.kind: each.message for each in (await cluster.status()).worst_problems}
+
+
+async def shown(cluster: SimCluster, job: Job) -> Job:
+    return (await cluster.ask(requests.ShowJob(job=job.id))).jobs[0]
+
+
+async def until_writable(cluster: SimCluster, through: str = "media-index") -> float:
+    def is_stored() -> bool:
+        try:
+            put(cluster, "probe", through)
+        except (DeviceError, KeyError):
+            return False
+        return True
+
+    return await cluster.until("an object is stored", 120, is_stored)
+
+
+@pytest.mark.long
+def test_gateways_follow_the_index_to_its_next_head() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2", standby=("n3",)))
+        await cluster.do(requests.FailoverVolume(volume="media-set-1", head="n1"))
+        await until_state(cluster, "serving")
+        cluster.world.power_cut("n2")
+        await cluster.ask(new_key())  # the set's gateway now waits for the index on n2
+        await until_state(cluster, "failed")
+        assert "n2 is unreachable" in (await problems(cluster))["store-failed"]
+        await cluster.until("the index has moved", 60, lambda: "media-index" in gateways(cluster))
+        assert await until_writable(cluster, through="media-set-1") < INDEX_WAIT_S / 10
+        await until_state(cluster, "serving")
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_a_job_fails_with_the_hosts_reason_and_the_store_starts_later() -> None:
+    async def body(cluster: SimCluster) -> None:
+        job = await cluster.start_job(new_store(head="n2"))
+        assert "the index: preparing extents" in job.message
+        cluster.world.hosts["n2"].kernel.missing_packages = {"index": "postgresql"}
+        job = await cluster.job(job)
+        assert job.state is JobState.FAILED
+        assert job.message == "n2 cannot serve the index of media: index has failed"
+        assert "index has failed" in (await problems(cluster))["store-failed"]
+        assert "media-set-1" not in gateways(cluster)
+        assert cluster.state_of("media-index").store.new
+        cluster.world.hosts["n2"].kernel.missing_packages = {}
+        await until_state(cluster, "serving")
+        put(cluster, "a")
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_a_set_that_is_down_blocks_only_a_revocation() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2", standby=()))
+        await cluster.do(new_set(head="n3", standby=()))
+        cluster.world.kill_daemon("n3", down_s=3600)  # its gateway keeps running
+        await until_state(cluster, "degraded")
+        assert "set 2: its head n3 is unreachable" in (await problems(cluster))["store-degraded"]
+        assert "has not reached set 2" in (await cluster.do(new_key())).message
+        await cluster.do(new_set(head="n1", standby=()))
+        counters = await cluster.ask(requests.ShowStoreStatistics(store="media"))
+        assert [bool(each.message) for each in counters.parts] == [False, False, True, False]
+        job = await cluster.start_job(REVOKE)
+        await asyncio.sleep(5)
+        assert "waiting for n3" in (await shown(cluster, job)).message
+        assert (await cluster.job(job)).error_code == UnreachableError.code
+        with pytest.raises(UnreachableError, match="n3"):
+            await cluster.ask(requests.DeleteStore(store="media"))
+        cluster.world.start_again("n3")
+        await until_state(cluster, "serving")
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_a_standby_without_the_package_or_of_an_older_release_is_skipped(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    older: set[str] = set()
+    with_report = NodeStatus.with_report
+
+    def aged(status, report, shared=None):
+        report = msgspec.structs.replace(report, mounts=report.boot_id not in older)
+        return with_report(status, report, shared)
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2", standby=("n3", "n4", "n1")))
+        cluster.world.hosts["n4"].kernel.missing_packages = {"index": "postgresql"}
+        older.add(cluster.world.hosts["n3"].kernel.boot_id)
+        cluster.world.kill_daemon("n3")
+        await asyncio.sleep(20)
+        with pytest.raises(ConflictError, match="older"):
+            await cluster.ask(new_set(head="n3"))
+        cluster.world.power_cut("n2")
+        await until_state(cluster, "failed")
+        view = await until_state(cluster, "serving")
+        assert (view.index.head, view.sets[0].head) == ("n1", "n4")
+        await until_writable(cluster)
+
+    monkeypatch.setattr(NodeStatus, "with_report", aged)
+    simulate(body, hosts=4)
+
+
+@pytest.mark.long
+def test_a_removed_head_leaves_its_set_detached() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2", standby=()))
+        await cluster.do(new_set(head="n3", standby=(), copies=3))
+        cluster.world.power_cut("n3")
+        await asyncio.sleep(60)
+        await cluster.ask(requests.RemoveNode(node="n3"))
+        await asyncio.sleep(10)
+        assert "media-set-2 is detached" in (await problems(cluster))["store-degraded"]
+        assert not gateways(cluster)["media-index"][1].config.sets[1].host
+        await cluster.attach("media-set-2", "n1", force=True)
+        await until_state(cluster, "serving")
+
+    simulate(body, hosts=4)
+
+
+@pytest.mark.long
+def test_a_deletion_that_finds_a_mount_busy_can_be_repeated() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2"))
+        steps = cluster.world.hosts["n2"].kernel.steps[cluster.state_of("media-set-1").id]
+        steps.programs.append("bash")
+        job = await cluster.job(await cluster.start_job(requests.DeleteStore(store="media")))
+        assert (job.state, "bash" in job.message) == (JobState.FAILED, True)
+        assert (await store_view(cluster)).state == "deleting"
+        assert "objects delete media" in (await problems(cluster))["store-failed"]
+        steps.programs.clear()
+        await cluster.do(requests.DeleteStore(store="media"))
+        await cluster.nothing_left()
+
+    simulate(body)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("victim", ["n1", "n2", "n3"])
+@pytest.mark.parametrize("after_s", [0.01, 0.05, 0.15, 0.3, 6.0])
+def test_a_power_cut_during_creation_and_drain(victim: str, after_s: float) -> None:
+    async def interrupted(cluster: SimCluster, request) -> None:
+        job = await cluster.start_job(request)
+        await asyncio.sleep(after_s)
+        cluster.world.power_cut(victim)
+        await asyncio.sleep(12)
+        cluster.power_on(victim)
+        job = await cluster.job(job)
+        assert job.state is JobState.DONE, job.message
+        await cluster.until("the host is back", 60, cluster._all_online)
+        await until_state(cluster, "serving")
+
+    async def body(cluster: SimCluster) -> None:
+        await interrupted(cluster, new_store(head="n2"))
+        await until_writable(cluster)
+        put(cluster, "a")
+        await interrupted(cluster, new_set(head="n3"))
+        await interrupted(cluster, removal(1))
+        assert await sets_of(cluster, "a") == [2]
+        assert await cluster.find("media-set-1") is None
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_counters_cause_no_reports(monkeypatch: pytest.MonkeyPatch) -> None:
+    reports: list[object] = []
+    take = Manager._take_report
+
+    def counted(manager, node, request):
+        reports.append(msgspec.structs.replace(request.report, sequence=0))
+        take(manager, node, request)
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2"))
+        await asyncio.sleep(60)
+        reports.clear()
+        for number in range(60):
+            put(cluster, str(number))
+            await asyncio.sleep(1)
+        assert len(set(reports)) <= len(cluster.world.hosts)
+
+    monkeypatch.setattr(Manager, "_take_report", counted)
+    simulate(body)
+
+
+# --- loss of the manager's database ---------------------------------------------------------------
+
+
+@pytest.mark.long
+def test_a_store_continues_through_a_rebuild() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2"))
+        await cluster.do(new_set(head="n3"))
+        await cluster.do(new_key())
+        await cluster.do(requests.SetStoreSpread(store="media", bucket="old", networks=("::1",)))
+        await asyncio.sleep(RECORDED_S)
+        before, running = settings(cluster), gateways(cluster)
+        await lose(cluster)
+        put(cluster, "a")
+        assert not (await recover(cluster)).notes
+        await until_state(cluster, "serving")
+        assert (settings(cluster), gateways(cluster)) == (before, running)
+        await cluster.do(removal(1))
+        assert await sets_of(cluster, "a") == [2]
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_two_hosts_that_have_both_rebooted() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2"))
+        await cluster.do(new_key())
+        await asyncio.sleep(RECORDED_S)
+        before = gateways(cluster)
+        await lose(cluster)
+        await reboot_all(cluster)
+        notes = " ".join((await recover(cluster)).notes)
+        await asyncio.sleep(RECORDED_S)
+        for name in before:
+            assert f"`vastskyctl volume attach {name} n2`" in notes
+            await cluster.attach(name, "n2")
+        await until_state(cluster, "serving")
+        assert gateways(cluster) == before
+
+    simulate(body, hosts=2)
+
+
+@pytest.mark.long
+def test_outdated_settings_lose_no_set_and_revive_no_key() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n1", standby=(), copies=1))
+        for name in ("alice", "bob"):
+            await cluster.do(new_key(name))
+        await asyncio.sleep(RECORDED_S)
+        outdated = cluster.state_of("media-index").store
+        await cluster.do(REVOKE)
+        await cluster.do(new_set(head="n1", standby=()))
+        await asyncio.sleep(RECORDED_S)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(rebuild_settings, "confirmed_access", with_store(outdated))
+            await lose(cluster)
+            notes = " ".join((await recover(cluster)).notes)
+        assert "lacked set 2" in notes
+        assert "has lost access keys" in notes
+        view = await until_state(cluster, "serving")
+        assert ([each.id for each in view.sets], [key.name for key in view.keys]) == (
+            [1, 2],
+            ["bob"],
+        )
+        await cluster.do(new_set())
+        assert (await store_view(cluster)).sets[-1].id == 3
+
+    def with_store(outdated):
+        """As if only a disk that missed the changes were found."""
+        return lambda _, grants, **more: confirmed_access(outdated, grants, **more)
+
+    simulate(body)

@@ -1,0 +1,81 @@
+"""Mutants of the manager's and the heads' decisions about object stores."""
+
+from tools.mutants.mutant import mutant
+
+_RULES = "vastskyd/manager/rules/stores.py"
+_REMOVAL = "vastskyd/manager/rules/store_removal.py"
+_GUARDS = "vastskyd/manager/commands/store_guards.py"
+_STORES = "tests/sim/test_stores.py"
+_FAILURES = "tests/sim/test_store_failures.py"
+_DRAINED = f"{_STORES}::test_a_set_is_deleted_only_when_it_is_drained"
+_USED = f"{_STORES}::test_a_store_is_created_used_and_deleted"
+_REFUSED = f"{_STORES}::test_requests_that_would_damage_a_store_are_refused"
+
+MUTANTS = (
+    mutant(
+        "store-deletes-an-undrained-set",
+        "a set is deleted while the index still has its files",
+        _REMOVAL,
+        ("if report.drained and head is not None", "if head is not None"),
+        _DRAINED,
+    ),
+    mutant(
+        "store-reuses-a-set-id",
+        "the id of a removed set is given to the next one",
+        _REMOVAL,
+        (
+            "put_settings(context, store, sets=sets)",
+            "put_settings(context, store, sets=sets, last_set=sets[-1].id)",
+        ),
+        _DRAINED,
+    ),
+    mutant(
+        "store-stays-new",
+        "a head may replace a missing index with an empty one",
+        "vastskyd/manager/state/stores.py",
+        ("new=settings.new,", "new=True,"),
+        _USED,
+    ),
+    mutant(
+        "store-fills-an-unknown-set",
+        "files go to a set that a gateway does not know yet",
+        "vastskyd/manager/state/stores.py",
+        ("weight=0 if each.joining else each.weight,", "weight=each.weight,"),
+        f"{_STORES}::test_a_new_set_gets_files_only_when_all_gateways_know_it",
+    ),
+    mutant(
+        "store-rolls-back-one-volume",
+        "a set is rolled back under a running index",
+        _GUARDS,
+        ("store.volumes(records) if each.user_attachment()]", "store.volumes(records) if False]"),
+        _REFUSED,
+    ),
+    mutant(
+        "store-revocation-skips-a-gateway",
+        "a key counts as revoked while an unreachable head's gateway accepts it",
+        _RULES,
+        ("    if job.kind is JobKind.REVOKE:\n", "    if False:\n"),
+        f"{_FAILURES}::test_a_set_that_is_down_blocks_only_a_revocation",
+    ),
+    mutant(
+        "store-gateways-miss-a-failover",
+        "gateways keep the former head of the index",
+        "vastskyd/manager/derived/dependents.py",
+        ("record.store, head_of(record))", "record.store)"),
+        f"{_FAILURES}::test_gateways_follow_the_index_to_its_next_head",
+    ),
+    mutant(
+        "store-gateway-waits-for-the-former-index",
+        "a gateway gets the new head of the index only after its start has timed out",
+        "vastskyd/head/volume_services.py",
+        ("or ends or is_rerouted or", "or ends or"),
+        f"{_FAILURES}::test_gateways_follow_the_index_to_its_next_head",
+    ),
+    mutant(
+        "store-recovery-revives-a-key",
+        "a disk that was offline brings a revoked key back",
+        "vastskyd/manager/rebuild/stores.py",
+        ("if digest_of(gateway_key(key)) in grants)", "if True)"),
+        f"{_FAILURES}::test_outdated_settings_lose_no_set_and_revive_no_key",
+    ),
+)
