@@ -2,13 +2,13 @@
 
 from vastskyd.manager.derived import metrics as cluster_metrics
 from vastskyd.metrics import collector
-from vastskyd.node import local_metrics, metrics_source
+from vastskyd.node import gateway_metrics, local_metrics, metrics_source
 
 BY_HOST = {
     "each host": (
         local_metrics.BUILD, local_metrics.CONNECTED, local_metrics.PROBLEMS, collector.SCRAPE,
     ),
-    "heads": (local_metrics.LOCAL_STATE, *local_metrics.VOLUME_IO),
+    "heads": (local_metrics.LOCAL_STATE, *local_metrics.VOLUME_IO, *gateway_metrics.METRICS),
     "storage hosts": (
         local_metrics.DISK, local_metrics.DISK_SIZE, local_metrics.DISK_FREE,
         local_metrics.TEMPERATURE, local_metrics.WEAR, *local_metrics.DISK_IO,

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -53,17 +53,21 @@ class Recording:
             {"series": _selector(*key), "values": " ".join(_notation(values, self.scrapes))}
             for key, values in self.series.items()
         ]
-        expected = [
-            {
-                "expr": FIRING,
-                "eval_time": f"{round(minutes * 60)}s",
-                "exp_samples": [
-                    {"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in sorted(alerts)
-                ],
-            }
-            for minutes, alerts in firing.items()
-        ]
-        evaluate(series, expected)
+        evaluate(series, expectations(firing))
+
+
+def expectations(firing: Mapping[float, Iterable[str]]) -> list[dict[str, object]]:
+    """Returns promtool's tests that exactly these alerts fire after so many minutes."""
+    return [
+        {
+            "expr": FIRING,
+            "eval_time": f"{round(minutes * 60)}s",
+            "exp_samples": [
+                {"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in sorted(alerts)
+            ],
+        }
+        for minutes, alerts in firing.items()
+    ]
 
 
 def evaluate(series: list[dict[str, str]], expected: list[dict[str, object]]) -> None:

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.metrics.recording import RULES, Recording, promtool
+from tests.metrics.recording import RULES, Recording, evaluate, expectations, promtool
 from tests.metrics.scraping import Scraper
-from tests.sim import backups, served
+from tests.sim import backups, served, shapes, stores
 from tests.sim.cluster import SimCluster
 from tests.sim.test_backup_schedules import skip
 from tests.sim.test_cluster import attached, legs_on, simulate
@@ -25,7 +25,7 @@ from vastskyd.model.protocol.certificates import (
     ShownCertificate,
     Validity,
 )
-from vastskyd.model.units import MIB
+from vastskyd.model.units import GIB, MIB
 from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.disks import FAILING
 from vastskyd.simulator.loop import EPOCH_S
@@ -247,6 +247,54 @@ def test_late_backup() -> None:
         recording.check({5.5: set(), 11.5: {"VastskyBackupLate"}})
 
     record(body)
+
+
+@pytest.mark.long
+def test_full_degraded_and_failed_object_store() -> None:
+    async def body(cluster: SimCluster, recording: Recording) -> None:
+        await cluster.do(stores.new_store(head="n2", standby=()))
+        for number in range(120):
+            stores.put(cluster, str(number))
+        await recording.run(7)
+        await cluster.do(stores.new_set())
+        await recording.run(1)
+        await cluster.do(requests.DetachVolume(volume="media-set-1"))
+        await recording.run(4)
+        cluster.world.power_cut("n2")
+        await recording.run(4.5)
+        down = {"VastskyStoreDown", "VastskyNodeAway", "VastskyVolumeUnknown"}
+        recording.check(
+            {4: set(), 6.5: {"VastskyStoreSpaceLow"}, 7.5: set(), 11.5: {"VastskyStoreDegraded"},
+             16: down}
+        )  # fmt: skip
+
+    record(body, lambda: shapes.converged(1, 3, disks=1, disk_bytes=GIB, hardware=shapes.INSTANT))
+
+
+def test_store_alerts_from_the_counters_of_gateways() -> None:
+    """The simulated gateways have no errors, and their index takes no space."""
+    index, closed, open_ = (f'volume_id="{name}"' for name in "ico")
+    values = {
+        f'vastsky_store_size_bytes{{{index}, part="index"}}': "100x30",
+        f'vastsky_store_free_bytes{{{index}, part="index"}}': "21x9 19x9 50x10",
+        f"vastsky_store_request_errors_total{{{index}}}": "0+1x30",
+        # Free space in a set with weight 0 does not help.
+        f'vastsky_store_set_weight{{{closed}, store="s"}}': "0x30",
+        f'vastsky_store_size_bytes{{{closed}, part="set"}}': "100x30",
+        f'vastsky_store_free_bytes{{{closed}, part="set"}}': "100x30",
+        f'vastsky_store_set_weight{{{open_}, store="s"}}': "10x30",
+        f'vastsky_store_size_bytes{{{open_}, part="set"}}': "100x30",
+        f'vastsky_store_free_bytes{{{open_}, part="set"}}': "11x14 9x15",
+    }
+    firing = {
+        4: (),
+        9: ("VastskyStoreIndexFull",),
+        14: ("VastskyStoreErrors", "VastskyStoreSpaceLow"),
+    }
+    evaluate(
+        [{"series": series, "values": each} for series, each in values.items()],
+        expectations(firing),
+    )
 
 
 async def store_of(cluster: SimCluster) -> str:

@@ -10,7 +10,8 @@ import pytest
 
 from tests.metrics.catalogue import METRICS
 from tests.metrics.recording import RULES, promtool
-from vastskyd.manager.derived import service_metrics
+from vastskyd.manager.derived import service_metrics, store_metrics
+from vastskyd.node import gateway_metrics
 
 DASHBOARD = json.loads(RULES.with_name("dashboard.json").read_text())
 # What Grafana puts in before it asks.
@@ -49,9 +50,10 @@ def test_metrics_and_their_labels_exist(text: str) -> None:
         assert labels <= {"job", *METRICS[name].labels}, name
 
 
-def test_services_and_backups_have_panels() -> None:
+def test_services_backups_and_stores_have_panels() -> None:
     shown = {name for query in queries() for name in re.findall(r"vastsky_\w+", query)}
-    assert shown >= {metric.name for metric in service_metrics.METRICS}
+    modules = (service_metrics, store_metrics, gateway_metrics)
+    assert shown >= {metric.name for module in modules for metric in module.METRICS}
 
 
 def test_variables_name_metrics_that_exist() -> None:

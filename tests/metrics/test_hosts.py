@@ -1,8 +1,11 @@
 """What each host of a simulated cluster serves: all metrics that the manual lists, and no other."""
 
+import asyncio
+
 from tests.metrics.catalogue import BY_HOST, METRICS
 from tests.metrics.recording import promtool
 from tests.metrics.scraping import Scrape, Scraper, get_text
+from tests.sim import stores
 from tests.sim.backups import BACK_UP, add_target, status_of
 from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.test_cluster import attached, simulate
@@ -10,10 +13,12 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CaChange
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import NoteCertificates, ShownCertificate, Validity
+from vastskyd.model.units import MIB
 from vastskyd.ports.block_counters import BlockCounters
 from vastskyd.simulator.loop import EPOCH_S
 
 INITIATOR = "iqn.2026-01.com.example:client"
+OF_STORES = {name for name in METRICS if name.startswith("vastsky_store_")}
 IO = BlockCounters(
     reads=1, read_bytes=4096, read_s=0.5, writes=2, written_bytes=8192, write_s=0.25, in_flight=3,
     busy_s=0.75,
@@ -59,8 +64,8 @@ def test_each_host_serves_what_it_knows() -> None:
         scraper.statistics.by_device = {"/dev/vastsky/v": IO, "/dev/sda": IO}
         with scraper.endpoint:
             found = {host: scraper.scrape(host) for host in ("h1", "h2", "s2")}
-        assert names(found["h1"]) == names_of("each host", "the manager")
-        assert names(found["h2"]) == names_of("each host", "heads")
+        assert names(found["h1"]) == names_of("each host", "the manager") - OF_STORES
+        assert names(found["h2"]) == names_of("each host", "heads") - OF_STORES
         assert names(found["s2"]) == names_of("each host", "storage hosts")
         volume = cluster.state_of("v")
         ids = {"volume": "v", "volume_id": volume.id}
@@ -74,6 +79,25 @@ def test_each_host_serves_what_it_knows() -> None:
         assert of(found["s2"], "vastsky_disk_io_now", disk="/dev/disk/by-id/s2-0") == [3]
 
     simulate(body, lambda: SimCluster(62))
+
+
+def test_the_manager_and_the_head_describe_an_object_store() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(stores.new_store(head="n2"))
+        stores.put(cluster, "a")
+        await asyncio.sleep(10)  # the head polls its gateways
+        scraper = Scraper(cluster)
+        with scraper.endpoint:
+            manager, head = scraper.scrape("n1"), scraper.scrape("n2")
+        assert names(manager) & OF_STORES == names_of("the manager") & OF_STORES
+        assert names(head) & OF_STORES == names_of("heads") & OF_STORES
+        assert of(manager, "vastsky_store_state", store="media", state="serving") == [1]
+        assert of(manager, "vastsky_store_set_weight", volume="media-set-1") == [10]
+        assert of(head, "vastsky_store_set_files", volume="media-set-1") == [1]
+        assert of(head, "vastsky_store_free_bytes", part="set") == [stores.SIZE_BYTES - MIB]
+        assert of(head, "vastsky_store_free_bytes", part="index") == [stores.SIZE_BYTES]
+
+    stores.simulate(body)
 
 
 def running(cluster: SimCluster) -> list[str]:

@@ -36,6 +36,7 @@ from vastskyd.head.volume_server import VolumeServer
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
+from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.device_names import LegName, PoolName
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
@@ -46,6 +47,7 @@ from vastskyd.model.state.reported_state import HeadReportedState, VolumeConditi
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.unexpected_errors import as_vastsky_error
+from vastskyd.ports.volume_target import ServedVolume
 
 log = logging.getLogger(__name__)
 
@@ -147,6 +149,9 @@ class HeadRole:
     @property
     def problems(self) -> dict[str, str]:
         return self._server.problems()
+
+    def gateways(self) -> list[tuple[ServedVolume, GatewayReport]]:
+        return self._server.gateways()
 
     def disks_changed(self) -> None:
         """Does nothing: a head gets its legs from the desired state."""

@@ -11,6 +11,7 @@ from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.head.planning.serving import ServiceGoal, service_goal, waits_for_a_leg
 from vastskyd.head.volume_services import VolumeServices, retry_delay_s
+from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.serving import Share
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
@@ -226,6 +227,10 @@ class VolumeServer:
         services = self._services.get(volume)
         present = None if services is None else services.present
         return None if present is None or present.objects is None else present.objects.grants()
+
+    def gateways(self) -> list[tuple[ServedVolume, GatewayReport]]:
+        found = ((each.present, each.gateway) for each in self._services.values())
+        return [(served, report) for served, report in found if served and report]
 
     def with_report(self, spec: VolumeSpec, status: VolumeStatus) -> VolumeStatus:
         """Returns the status with the report of the volume's services, if it has any."""

@@ -85,6 +85,11 @@ class VolumeServices:
         return self._present
 
     @property
+    def gateway(self) -> GatewayReport | None:
+        """The counters of the last poll."""
+        return self._status.gateway
+
+    @property
     def problem(self) -> str:
         failure = self._poll_problem if self._error is None else self._error.message
         return (failure or self._status.problem or self._goal.refusal)[:TEXT_LENGTH_MAX]

@@ -13,6 +13,7 @@ from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity, ManagerHost
+from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, DeniedError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
@@ -29,6 +30,7 @@ from vastskyd.ports.peers import Handler, Peers
 from vastskyd.ports.shared_records import ManagerMembers, SharedRecords
 from vastskyd.ports.store import DatabaseFile
 from vastskyd.ports.transport import Target
+from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.ports.watchdog import Watchdog
 from vastskyd.storage.no_disks import NoDisks
 from vastskyd.storage.service import StorageRole
@@ -278,6 +280,9 @@ class ClusterNode:
     def local_volumes(self) -> tuple[views.LocalVolume, ...]:
         """Returns the volumes attached to this host. Works without the manager."""
         return self._agent.local_volumes(connected=self.connected)
+
+    def local_gateways(self) -> list[tuple[ServedVolume, GatewayReport]]:
+        return [] if self._head is None else self._head.gateways()
 
     def local_disks(self) -> tuple[views.DiskView, ...]:
         return self._agent.local_disks()

@@ -10,6 +10,7 @@ from vastskyd.model.errors import VastskyError
 from vastskyd.model.metrics import Family, Metric, single
 from vastskyd.node import local_metrics
 from vastskyd.node.cluster_node import ClusterNode
+from vastskyd.node.gateway_metrics import gateway_metrics
 from vastskyd.ports.block_counters import BlockCounters, BlockStatistics
 
 log = logging.getLogger(__name__)
@@ -49,6 +50,8 @@ class MetricsSource:
         async for family in paced(local_metrics.volume_metrics(volumes, counters)):
             yield family
         async for family in paced(local_metrics.disk_metrics(disks, counters)):
+            yield family
+        async for family in paced(gateway_metrics(member.local_gateways())):
             yield family
 
     async def _counters(self, devices: Sequence[str]) -> Mapping[str, BlockCounters]:

@@ -125,13 +125,65 @@ groups:
 
       - alert: VastskyServiceDown
         # The state is not a label, so that a change between these states does not restart the timer.
-        expr: max without (state) (vastsky_service_state{state=~"failed|stalled|starting"}) == 1
+        expr: max without (state) (vastsky_service_state{kind!="store", state=~"failed|stalled|starting"}) == 1
         for: 3m
         labels:
           severity: critical
         annotations:
           summary: Volume {{ $labels.volume }} is not being served ({{ $labels.kind }})
           description: Its clients are blocked. `vastskyctl volume show {{ $labels.volume }}` shows the cause.
+
+  - name: vastsky-object-stores
+    rules:
+      - alert: VastskyStoreDown
+        expr: max without (state) (vastsky_store_state{state=~"failed|starting"}) == 1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: Object store {{ $labels.store }} does not answer
+          description: Run `vastskyctl objects show {{ $labels.store }}` for the cause.
+
+      - alert: VastskyStoreDegraded
+        expr: vastsky_store_state{state="degraded"} == 1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: Object store {{ $labels.store }} is degraded
+          description: Some reads or writes may fail. `vastskyctl objects show {{ $labels.store }}` shows the affected sets.
+
+      - alert: VastskyStoreErrors
+        expr: rate(vastsky_store_request_errors_total[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: S3 requests to the gateway of volume {{ $labels.volume }} keep failing
+          description: On {{ $labels.instance }}, see `journalctl -u vastsky-gateway@{{ $labels.volume_id }}`.
+
+      - alert: VastskyStoreSpaceLow
+        # Counts only the sets that accept new files.
+        expr: >-
+          sum by (job, store) (vastsky_store_free_bytes
+          * on (job, volume_id) group_left (store) sgn(vastsky_store_set_weight))
+          < 0.1 * sum by (job, store) (vastsky_store_size_bytes
+          * on (job, volume_id) group_left (store) sgn(vastsky_store_set_weight))
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Less than 10% of object store {{ $labels.store }} is free
+          description: Grow a set's volume, or run `vastskyctl objects set add {{ $labels.store }} SIZE`.
+
+      - alert: VastskyStoreIndexFull
+        expr: vastsky_store_free_bytes{part="index"} < 0.2 * vastsky_store_size_bytes
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Less than 20% of the index volume {{ $labels.volume }} is free
+          description: The store fails when it is full. Run `vastskyctl volume grow {{ $labels.volume }} SIZE`.
 
   - name: vastsky-backups
     rules:

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Generator, Sequence
 from typing import Final
 
-from vastskyd.manager.derived import service_metrics
+from vastskyd.manager.derived import service_metrics, store_metrics
 from vastskyd.manager.derived.health import (
     UNREACHABLE,
     Health,
@@ -111,6 +111,7 @@ METRICS = (
     NODE_MAINTENANCE, NODE_EXPIRY, DISKS, DISK_STATE, DISK_SLOW,
     VOLUMES, VOLUME_HEALTH, VOLUME_SIZE, VOLUME_COPIES, VOLUME_ATTACHED, VOLUME_NO_SPACE, POOL_SIZE,
     POOL_USED, POOL_NO_SPACE, JOBS, JOB_DONE, JOB_SIZE, WAITING, *service_metrics.METRICS,
+    *store_metrics.METRICS,
 )  # fmt: skip
 
 # Redundant volumes are included because their thin pools may be nearly full.
@@ -146,6 +147,7 @@ def cluster_metrics(look: Look) -> Steps:
     yield from _jobs(look)
     yield from service_metrics.backup_metrics(look)
     yield from service_metrics.service_metrics(look)
+    yield from store_metrics.store_metrics(look)
 
 
 def _nodes(context: PlanningContext) -> Steps:
