@@ -120,6 +120,7 @@ def next_version(directory: Path) -> Path:
 def test_upgrade_after_a_refused_and_an_interrupted_attempt(site):
     index = site.index
     site.create()
+    site.add_set(1)
     s3 = index.client()
     s3.create_bucket(Bucket="bucket")
     s3.put_object(Bucket="bucket", Key="key", Body=b"value")
