@@ -4,10 +4,12 @@ from tools.mutants.mutant import mutant
 
 _FORMAT = "vastskyd/objects/sets/file_format.py"
 _FILES = "vastskyd/objects/index/files.py"
+_SET_ROWS = "vastskyd/objects/index/sets.py"
 _POSTGRES = "vastskyd/objects/index/postgres.py"
 
 _SYNCED = "tests/objects/test_crashes.py::test_file_and_directories_are_synced_before_the_commit"
 _FENCED = "tests/objects/test_postgres.py::test_fenced_server_gives_no_stale_answer"
+_CLAIMS = "tests/objects/test_set_claims.py"
 _SETS = "tests/objects/test_sets.py"
 
 MUTANTS = (
@@ -80,6 +82,20 @@ MUTANTS = (
         "vastskyd/objects/writer.py",
         ("        await self._leave_draining_sets()\n", ""),
         "tests/objects/test_drain.py::test_upload_in_flight_does_not_end_on_a_drained_set",
+    ),
+    mutant(
+        "objects-drained-set-accepts-files",
+        "a gateway with old settings stores an object on a set that is about to be deleted",
+        _SET_ROWS,
+        ("    if closed:", "    if False:"),
+        f"{_CLAIMS}::test_a_closed_set_gets_no_files_until_it_is_reopened",
+    ),
+    mutant(
+        "objects-set-initialized-twice",
+        "two gateways with one set ID each store a part of its files",
+        "vastskyd/objects/sets/local.py",
+        ('if path.name == f"{self._candidate}{token}":', "if True:"),
+        f"{_CLAIMS}::test_only_one_of_two_gateways_with_the_same_set_id_initializes_it",
     ),
     mutant(
         "objects-peer-not-authenticated",

@@ -1,7 +1,5 @@
 """Answers the manager's queries about the object store gateways of this head."""
 
-from typing import Any, cast
-
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.protocol.peer_requests import (
     FindVersions,
@@ -24,7 +22,7 @@ async def query_gateway(
     if not any(each.id == request.volume and each.objects for each in desired.volumes):
         raise ConflictError("the gateway is not on this head")
     if isinstance(request, FindVersions):
-        versions = await cast("Any", target).locate(request.volume, request.bucket, request.key)
+        versions = await target.locate(request.volume, request.bucket, request.key)
         return FoundVersions(versions=versions)
     report = (await target.status(request.volume)).gateway
     if report is None:

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import msgspec
 
-from vastskyd.model.cluster.object_services import GatewayReport, ObjectService
+from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.ids import VolumeId
 
@@ -62,6 +62,10 @@ class VolumeTarget(Protocol):
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         """Returns the connected clients: iSCSI initiator names, or the addresses that have a TCP
         connection to a mounted volume's floating address."""
+
+    async def locate(self, volume: VolumeId, bucket: str, key: str) -> tuple[LocatedVersion, ...]:
+        """Asks the volume's gateway for the versions of an object, for at most 10 s. Raises
+        NotFoundError for a missing bucket, and DeviceError if there is no answer."""
 
     async def missing_packages(self) -> dict[str, str]:
         """Maps each of "nfs", "smb", "objects" and "index" whose server is not installed to the

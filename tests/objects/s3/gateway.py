@@ -53,13 +53,14 @@ class Gateway:
 
     session = None
 
-    def __init__(self, directory: Path, limits=None):
+    def __init__(self, directory: Path, limits=None, index_url=None):
         self.directory = directory / "store"
         self.directory.mkdir()
         self.certificate = directory / "gateway.pem"
         write_certificate(self.certificate)
         self.keys = {KEY.id: KEY}
         self._limits = limits
+        self._index_url = index_url
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._services = contextlib.AsyncExitStack()
@@ -79,7 +80,9 @@ class Gateway:
         self._loop.close()
 
     async def _start(self):
-        options = StoreOptions(directory=self.directory, part_bytes_min=PART_BYTES_MIN)
+        options = StoreOptions(
+            directory=self.directory, index_url=self._index_url, part_bytes_min=PART_BYTES_MIN
+        )
         self.store = await self._services.enter_async_context(open_store(options))
         self.server = create_server(self.store, self.keys.get, self._limits)
         runner = web.ServerRunner(self.server, shutdown_timeout=1)

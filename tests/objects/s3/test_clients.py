@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from tests.objects.s3.gateway import KEY
+from tests.objects.s3.gateway import KEY, Gateway
 from tests.requirements import require_program
 
 pytestmark = [
@@ -22,6 +22,16 @@ FILES = {
     "dir/medium": random.Random(1).randbytes(100_000),
     "dir/large": random.Random(2).randbytes(18_000_000),
 }
+
+
+@pytest.fixture(scope="module", params=["sqlite", "postgres"])
+def gateway(request, gateway, tmp_path_factory):
+    if request.param == "sqlite":
+        yield gateway
+        return
+    url = request.getfixturevalue("postgres").new_database()
+    with Gateway(tmp_path_factory.mktemp("gateway"), index_url=url) as running:
+        yield running
 
 
 def contents(directory):

@@ -30,6 +30,7 @@ class Monitor:
         self._usage = (0, 0)
         self._count_at_s = 0.0
         self._space = (0, 0)
+        self._recorded_space: bool | None = None
         # Whether the index refuses files for the set; None if that is unknown.
         self._closed: bool | None = None
 
@@ -56,8 +57,11 @@ class Monitor:
     async def _measure(self) -> None:
         status = await self._store.sets.hash_threads.run(os.statvfs, self._volume)
         self._space = (status.f_blocks * status.f_frsize, status.f_bavail * status.f_frsize)
-        if self._holds_index:
-            await self._store.index.write(sets.record_index_space, *self._space)
+        has_space = sets.accepts_inline_data(*self._space)
+        if self._holds_index and has_space != self._recorded_space:
+            self._recorded_space = None
+            await self._store.index.write(sets.record_index_space, has_space)
+            self._recorded_space = has_space
 
     async def _count(self, own: LocalSet) -> None:
         started_s = time.monotonic()

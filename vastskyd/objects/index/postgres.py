@@ -141,7 +141,7 @@ class PostgresDatabase:
         self._url = url
         self._tls = tls
         self._connecting: set[asyncio.Timeout] = set()
-        self._inline_bytes: int | None = None
+        self._space: int | None = None
         self._wait_s = wait_s
         self._slots = asyncio.Semaphore(_CONNECTIONS)
         self._sessions: set[_Session] = set()
@@ -254,7 +254,7 @@ class PostgresDatabase:
         tables = [row[0] for row in await session.run(sql)]
         if not (any(tables) or self._may_create):
             raise ConfigError(
-                "The database holds no index. Only a gateway with a new set creates one."
+                "The database holds no index. Only the first gateway of a new store creates one."
             )
         if not tables:
             await session.script("CREATE SCHEMA vastsky_objects")
@@ -274,7 +274,7 @@ class PostgresDatabase:
         session, self._heart_session = self._heart_session or await self._connect(), None
         sent_s = _clock_s()
         try:
-            ((self._inline_bytes,),) = await session.run(_HEARTBEAT, self._heartbeat_row, now_ms())
+            ((self._space,),) = await session.run(_HEARTBEAT, self._heartbeat_row, now_ms())
         except BaseException:
             self._drop(session)
             raise
@@ -314,7 +314,7 @@ class PostgresDatabase:
 
     def has_space(self, reserve_bytes: int) -> bool:
         """Only a gateway on the server's own volume can measure it, and has its own reserve."""
-        return self._inline_bytes != 0
+        return self._space != 0
 
     async def write(
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args

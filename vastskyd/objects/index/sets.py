@@ -10,18 +10,25 @@ INDEX_SPACE: Final = "index space"
 # Inline data leaves this much of the index's volume for the log and for the rows of files.
 _RESERVE_SHARE: Final = 0.3
 _RESERVE_BYTES_MAX: Final = 2 * 1024**3
-_SPACE_STEP_BYTES: Final = 1024 * 1024
 
 
-async def is_initialized(session: Session, set_id: int) -> bool:
-    return bool(await session.run("SELECT 1 FROM sets WHERE id = $1", set_id))
+async def _is_closed(session: Session, set_id: int) -> bool:
+    return bool(await session.run("SELECT 1 FROM timers WHERE name = $1", f"closed {set_id}"))
+
+
+async def is_unused(session: Session, set_id: int) -> bool:
+    """A closed set has no files to lose. Its ID can recur in a store that was restored."""
+    known = await session.run("SELECT 1 FROM sets WHERE id = $1", set_id)
+    return not known or await _is_closed(session, set_id)
 
 
 async def claim(session: Session, set_id: int, token: int) -> None:
-    """Records the directory that is to become the set, unless another one has claimed the ID."""
+    """Records the directory that is to become the set, unless another one has claimed the ID.
+    The token 0 stands for an existing root."""
     sql = "INSERT INTO sets VALUES ($1) ON CONFLICT DO NOTHING RETURNING 1"
-    if await session.run(sql, set_id):
-        await session.run("INSERT INTO timers VALUES ($1, $2)", f"claim {set_id}", token)
+    if await session.run(sql, set_id) or (token and await _is_closed(session, set_id)):
+        sql = "INSERT INTO timers VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET time_ms = $2"
+        await session.run(sql, f"claim {set_id}", token)
 
 
 async def claimed_token(session: Session, set_id: int) -> int:
@@ -55,9 +62,16 @@ async def check_open(session: Session, set_ids: Collection[int]) -> int:
     return int(horizon_ms)
 
 
-async def record_index_space(session: Session, size_bytes: int, free_bytes: int) -> None:
-    """Tells all gateways how much inline data the index still accepts."""
-    left_bytes = max(0, free_bytes - min(int(size_bytes * _RESERVE_SHARE), _RESERVE_BYTES_MAX))
-    sql = """INSERT INTO timers VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET time_ms = $2
-        WHERE timers.time_ms <> $2"""
-    await session.run(sql, INDEX_SPACE, left_bytes - left_bytes % _SPACE_STEP_BYTES)
+def accepts_inline_data(size_bytes: int, free_bytes: int) -> bool:
+    """Decides by the space on the index's volume.
+
+    >>> [accepts_inline_data(size << 30, 1 << 30) for size in (3, 4)]
+    [True, False]
+    """
+    return free_bytes > min(size_bytes * _RESERVE_SHARE, _RESERVE_BYTES_MAX)
+
+
+async def record_index_space(session: Session, has_space: bool) -> None:
+    """Tells all gateways whether the index accepts inline data."""
+    sql = "INSERT INTO timers VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET time_ms = $2"
+    await session.run(sql, INDEX_SPACE, int(has_space))

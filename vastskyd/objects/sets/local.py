@@ -64,14 +64,14 @@ class LocalSet:
 
     def propose(self) -> int:
         """Creates a candidate for the root of a set that the index does not know, and returns its
-        token. Of all gateways with this set ID, the index accepts one."""
-        has_root = self._has_root()
+        token, or 0 if the root exists. Of all gateways with this set ID, the index accepts one."""
+        if self._has_root():
+            return 0
         if not self.directory.is_dir():
             raise ConfigError(f"{self.directory} is not a directory.")
         check_mount(self.directory, self._options)
         token = 1 + secrets.randbits(62)
-        if not has_root:
-            os.mkdir(self.directory / f"{self._candidate}{token}", 0o700)
+        os.mkdir(self.directory / f"{self._candidate}{token}", 0o700)
         sync_directory(str(self.directory))
         return token
 

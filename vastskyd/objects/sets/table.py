@@ -96,7 +96,7 @@ class SetTable:
         for local in self.local():
             if local in self._initialized:
                 continue
-            if not await self._index.read(sets.is_initialized, local.id):
+            if await self._index.read(sets.is_unused, local.id):
                 await self._index.write(sets.claim, local.id, await local.call(local.propose))
             await local.call(local.adopt, await self._index.read(sets.claimed_token, local.id))
             if not local.is_present:

@@ -55,8 +55,8 @@ def outdated_steps(old: ServedVolume, new: ServedVolume) -> tuple[str, ...]:
     return tuple(step for step in steps(old.objects) if fixed(old)[step] != fixed(new).get(step))
 
 
-def missing_packages(*, is_debian: bool) -> dict[str, str]:
-    missing = {}
+def missing_packages() -> dict[str, str]:
+    missing, is_debian = {}, Path("/etc/debian_version").exists()
     # pip installs the program beside vastskyd, even without its libraries.
     programs = (Path(each, "vastsky-objects") for each in ("/usr/bin", Path(sys.argv[0]).parent))
     if not (any(map(Path.exists, programs)) and all(map(find_spec, object_units.LIBRARIES))):
@@ -64,6 +64,12 @@ def missing_packages(*, is_debian: bool) -> dict[str, str]:
     if not any(glob.glob(f"{each}/initdb") for each in object_units.POSTGRESQL_DIRECTORIES):
         missing["index"] = "postgresql" if is_debian else "postgresql-server"
     return missing
+
+
+def installation_problem(service: ObjectService) -> str:
+    needed = {"objects", *steps(service)}
+    packages = [package for part, package in missing_packages().items() if part in needed]
+    return f"install {' and '.join(packages)} on this head" if packages else ""
 
 
 def _pem(identity: TlsIdentity | None) -> bytes:

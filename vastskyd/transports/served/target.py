@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from vastskyd.kernel.networks import networks
-from vastskyd.model.cluster.object_services import LocatedVersion
+from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
@@ -87,11 +87,15 @@ class ServedVolumes:
             and (mounted or mount is None),
             problem=(directory.problem() or failed[0]) if failed else "",
         )
-        return await self._with_gateway(volume, status) if applied.volume.objects else status
+        service = applied.volume.objects
+        return await self._with_gateway(volume, service, status) if service else status
 
-    async def _with_gateway(self, volume: VolumeId, status: ServiceStatus) -> ServiceStatus:
+    async def _with_gateway(
+        self, volume: VolumeId, service: ObjectService, status: ServiceStatus
+    ) -> ServiceStatus:
         units = self._objects(volume)
-        problem = status.problem and (units.problem() or status.problem)
+        if problem := status.problem:
+            problem = objects.installation_problem(service) or units.problem() or problem
         if (reply := await units.ask()) is None:
             return msgspec.structs.replace(status, ready=False, problem=problem)
         return msgspec.structs.replace(
@@ -279,7 +283,7 @@ class ServedVolumes:
 
 def _missing_packages() -> dict[str, str]:
     is_debian = Path("/etc/debian_version").exists()
-    return objects.missing_packages(is_debian=is_debian) | {
+    return objects.missing_packages() | {
         server: deb if is_debian else rpm
         for server, (programs, deb, rpm) in _SERVERS.items()
         if not all(Path("/usr/sbin", each).exists() for each in programs)
