@@ -36,6 +36,7 @@ Suggests:       iscsi-initiator-utils
 Suggests:       nfs-utils
 Suggests:       openssh-clients
 Suggests:       samba
+Suggests:       vastsky-objects
 Suggests:       vastskyd-doc
 %{?systemd_requires}
 
@@ -78,7 +79,8 @@ Vastsky turns the disks of ordinary servers into logical volumes, mirrored over
 several storage servers and rebuilt automatically after a failure.
 
 This package contains vastsky-objects, which serves a directory through the S3
-and SpreadOSD protocols. It needs neither root nor a cluster.
+and SpreadOSD protocols, without root or a cluster. In a cluster, the heads of
+an object store need it, and those of its index also need PostgreSQL.
 
 %package -n python3-vastskyd
 Summary:        Cluster block storage: the Python modules
