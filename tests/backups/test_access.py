@@ -1,9 +1,13 @@
+import subprocess
+
 import pytest
 from msgspec.structs import replace
 
-from vastskyd.model.backup_access import BackupAccess, check_access, target_kind
+from tests.requirements import require_program
+from vastskyd.model.backup_access import BackupAccess, BackupCredentials, check_access, target_kind
 from vastskyd.model.errors import InvalidError
 
+CERTIFICATE = "-----BEGIN CERTIFICATE-----\nAAAA\nBB==\n-----END CERTIFICATE-----\n"
 FOLDER = BackupAccess(url="/mnt/nas", password="hunter2")
 S3 = replace(FOLDER, url="s3:https://host/bucket", s3_access_key="id", s3_secret_key="hunter2")
 SFTP = replace(FOLDER, url="sftp:u@h:/p", ssh_key="PRIVATE KEY-----hunter2", ssh_known_hosts="h k")
@@ -51,7 +55,10 @@ def test_invalid_urls_are_refused_without_being_quoted(url):
         (S3, {"s3_access_key": ""}),
         (S3, {"s3_secret_key": "hunter2\0"}),
         (S3, {"ca_certificate": "/etc/ca.pem"}),
+        (S3, {"ca_certificate": CERTIFICATE[:-20]}),
+        (S3, {"ca_certificate": CERTIFICATE * 2000}),
         (SFTP, {"ssh_known_hosts": ""}),
+        (SFTP, {"ssh_known_hosts": "h k\0"}),
         (SFTP, {"ssh_key": "/root/.ssh/id_rsa"}),
     ],
 )
@@ -60,3 +67,47 @@ def test_invalid_credentials_are_refused_without_being_quoted(access, change):
     with pytest.raises(InvalidError) as caught:
         check_access(replace(access, **change))
     assert "hunter2" not in caught.value.message + caught.value.hint + repr(access)
+
+
+@pytest.mark.parametrize(
+    "saved",
+    [
+        lambda text: text,
+        lambda text: text.rstrip(),
+        lambda text: "\ufeff" + text.replace("\n", "\r\n"),
+        lambda text: text.replace("\n", " \n"),
+        lambda text: "\n\t" + text.replace("\n", "\n\n  "),
+    ],
+)
+def test_files_are_normalized(saved):
+    files = {
+        "ssh_key": "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n",
+        "ssh_known_hosts": "# Büro\nh k\n",
+        "ca_certificate": CERTIFICATE,
+    }
+    credentials = BackupCredentials(**{name: saved(text) for name, text in files.items()})
+    access = credentials.access(SFTP.url, SFTP.password)
+    assert access == replace(SFTP, **files)
+    check_access(replace(access, ca_certificate=""))
+
+
+def test_only_the_certificates_of_a_bundle_are_kept():
+    key = CERTIFICATE.replace("CERTIFICATE", "PRIVATE KEY")
+    bundle = BackupCredentials(ca_certificate=f"# Főtanúsítvány\n{CERTIFICATE}{key}{CERTIFICATE}")
+    assert bundle.access(S3.url, "x").ca_certificate == 2 * CERTIFICATE
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("form", ["RFC4716", "PKCS8", "PEM"])
+def test_key_with_a_passphrase_is_refused(tmp_path, form):
+    keygen = require_program("ssh-keygen", "openssh-client")
+
+    def with_key(passphrase):
+        path = tmp_path / f"key{passphrase}"
+        options = ["-qt", "ecdsa", "-a", "1", "-m", form, "-N", passphrase, "-f", path]
+        subprocess.run([keygen, *options], check=True)
+        return replace(SFTP, ssh_key=path.read_text())
+
+    check_access(with_key(""))
+    with pytest.raises(InvalidError, match="has a passphrase"):
+        check_access(with_key("open sesame"))

@@ -8,11 +8,13 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 
 import pytest
 from msgspec.structs import replace
 
-from tests.backups.volume import PASSWORD, Volume, children
+from tests.backups.test_extract_command import extract
+from tests.backups.volume import PASSWORD, Volume, children, digest
 from tests.free_port import free_port
 from tests.objects.s3.gateway import KEY, Gateway
 from tests.requirements import require_program
@@ -21,7 +23,10 @@ from tools import backup_programs
 from vastskyd.backups.target import Target
 from vastskyd.backups.values import Retention
 from vastskyd.model.backup_access import BackupAccess
+from vastskyd.model.cluster.stores import CertificateOrder
 from vastskyd.model.errors import CancelledError, DeniedError, NotFoundError, UnreachableError
+from vastskyd.objects.config import AccessKey
+from vastskyd.peers.store_ca import certify
 
 pytestmark = pytest.mark.long
 
@@ -60,14 +65,20 @@ def serving(argv, port):
 
 @pytest.fixture
 def s3(volume):
-    with Gateway(volume.directory) as gateway:
-        certificate = gateway.certificate.read_text().partition("-----BEGIN PRIVATE")[0]
+    """Like a cluster's object store: with a CA of its own, and a key for only one bucket."""
+    order = CertificateOrder(subject="store", begins_s=time.time() - 60, ends_s=time.time() + 3600)
+    ca = certify(order)
+    server = certify(replace(order, subject="S3 endpoint", ca=ca, names=("127.0.0.1",)))
+    gateway = Gateway(volume.directory)
+    gateway.certificate.write_text(server.certificate + server.key)
+    gateway.keys[KEY.id] = AccessKey(KEY.id, KEY.secret, buckets=("backups",))
+    with gateway:
         yield BackupAccess(
             url=f"s3:{gateway.url(tls=True)}/backups/cluster",
             password=PASSWORD,
             s3_access_key=KEY.id,
             s3_secret_key=KEY.secret,
-            ca_certificate=certificate,
+            ca_certificate=ca.certificate,
         )
 
 
@@ -141,6 +152,31 @@ def test_life_cycle(volume, request, kind):
     with pytest.raises(NotFoundError, match="no backup catalog"):
         Target(replace(access, url=f"{access.url}/other")).back_up(volume.snapshot())
     assert volume.target.backups(volume.id)[0] == second
+
+
+@pytest.mark.parametrize("kind", ["s3", "sftp"])
+def test_extract_reads_files_that_were_pasted_on_windows(volume, request, kind):
+    access = request.getfixturevalue(kind)
+    volume.use(access)
+    volume.target.initialize()
+    volume.write(1)
+    backup = volume.back_up()
+    files = {
+        "password": access.password,
+        "s3-secret-key": access.s3_secret_key,
+        "ca": access.ca_certificate,
+        "ssh-key": access.ssh_key,
+        "ssh-known-hosts": access.ssh_known_hosts,
+    }
+    options = ["--s3-access-key", access.s3_access_key] if kind == "s3" else []
+    for name, text in files.items():
+        if text:
+            pasted = " \r\n".join(f"  {line}" for line in text.splitlines())
+            (volume.directory / name).write_bytes(pasted.encode("utf-8-sig"))
+            options += [f"--{name}-file", str(volume.directory / name)]
+    done = extract(access.url, "data", str(image := volume.directory / "out"), *options)
+    assert done.exit_code == 0, done.stderr
+    assert digest(image.read_bytes()) == digest(volume.image(backup.content))
 
 
 @pytest.mark.parametrize(

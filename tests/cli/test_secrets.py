@@ -38,6 +38,7 @@ def test_encodings_and_white_space_do_not_change_the_secret(
         (b" \n", "is empty"),
         (b"# the NAS\ncorrect horse\n", "has several lines"),
         (SECRET.encode("latin-1"), "is not UTF-8 text"),
+        (b"\x30\x82\x01\x0a", "is in DER format"),
         ("correct horse".encode("utf-16-le"), "contains control characters"),
         (b"correct" * FILE_BYTES_MAX, "is larger than 1 MiB"),
     ],

@@ -66,6 +66,7 @@ def test_usage_errors_send_no_request(run: Run, cluster: FakeCluster) -> None:
         f"target add nas sftp:me@host:/b {generate}": "needs --ssh-key-file",
         f"target add nas /mnt {generate} --s3-region eu": "do not use the S3 region",
         "target add nas /mnt --password-file - --ca-file -": "only one option",
+        f"target add nas rest:https://host/ {generate} --ca-file /dev/null": "is empty",
         "extract /mnt data": "either a backup and a file, or --list",
         "extract /mnt data -": "standard output",
     }

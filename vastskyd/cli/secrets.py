@@ -18,6 +18,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024  # a bundle of all public CA certificates has about 200 KiB
+_DER_SEQUENCE = (b"\x30\x81", b"\x30\x82")  # never the start of UTF-8 text
 
 
 class CommandWithSecret(click.Command):
@@ -81,6 +82,11 @@ def read_text(file: str, what: str) -> str:
     data = _read(file, subject)
     if len(data) > FILE_BYTES_MAX:
         raise InvalidError(f"{subject} is larger than 1 MiB", hint="check the name of the file")
+    if data.startswith(_DER_SEQUENCE):
+        raise InvalidError(
+            f"{subject} is in DER format",
+            hint="convert a certificate to PEM: `openssl x509 -inform DER -in FILE`",
+        )
     is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
         text = data.decode("utf-16" if is_wide else "utf-8-sig")

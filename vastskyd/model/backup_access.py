@@ -42,11 +42,18 @@ _MEMBERS: Final = {
     "ssh_known_hosts": ("SSH known hosts file", ("sftp",)),
     "ca_certificate": ("CA certificate", ("s3", "rest")),
 }
+# For each file: a pattern that its normalized text contains, and what the user has to provide.
 _FILES: Final = {
-    "ssh_key": "PRIVATE KEY-----",
-    "ssh_known_hosts": " ",
-    "ca_certificate": "-----BEGIN CERTIFICATE-----",
+    "ssh_key": (r"PRIVATE KEY-----", "the private key in OpenSSH or PEM format, not the .pub file"),
+    "ssh_known_hosts": (r"\S\s\S", "the output of `ssh-keyscan HOST`"),
+    "ca_certificate": (
+        r"-----BEGIN CERTIFICATE-----\n[A-Za-z0-9+/=\n]+-----END CERTIFICATE-----\n",
+        "the CA's certificate in PEM format",
+    ),
 }
+# The start of an OpenSSH key file in Base64, up to its cipher (PROTOCOL.key): any cipher, and none.
+_OPENSSH_KEY: Final = "\nb3BlbnNzaC1rZXktdjEA"
+_PLAIN_OPENSSH_KEY: Final = f"{_OPENSSH_KEY}AAAABG5vbmU"
 
 
 class BackupCredentials(Record):
@@ -73,7 +80,15 @@ class BackupCredentials(Record):
         return "BackupCredentials(...)"
 
     def access(self, url: str, password: str) -> "BackupAccess":
-        return BackupAccess(url=url, password=password, **msgspec.structs.asdict(self))
+        """Also normalizes the files, since ssh rejects a key with CRLF or stray white space."""
+        members = msgspec.structs.asdict(self)
+        for member in _FILES:
+            lines = map(str.strip, members[member].removeprefix("\ufeff").splitlines())
+            members[member] = "".join(f"{line}\n" for line in lines if line) or members[member]
+        # A bundle may also have comments, or the server's private key.
+        if found := re.findall(_FILES["ca_certificate"][0], members["ca_certificate"]):
+            members["ca_certificate"] = "".join(found)
+        return BackupAccess(url=url, password=password, **members)
 
 
 class BackupAccess(BackupCredentials, kw_only=True):
@@ -130,11 +145,26 @@ def check_access(access: BackupAccess) -> None:
             raise InvalidError(f"{kind} targets do not use the {title}", hint="omit it")
         elif member not in _FILES:
             _check_line(title, text)
-        elif len(text) > FILE_LENGTH_MAX or not text.isascii() or _FILES[member] not in text:
-            raise InvalidError(
-                f"the {title} is not valid",
-                hint=f"give the file's content: at most {FILE_LENGTH_MAX} ASCII characters",
-            )
+        else:
+            _check_file(title, text, *_FILES[member])
+    key = access.ssh_key
+    if re.search("ENCRYPTED( PRIVATE|$)", key, re.MULTILINE) or (
+        _OPENSSH_KEY in key and _PLAIN_OPENSSH_KEY not in key
+    ):
+        raise InvalidError(
+            "the SSH private key has a passphrase",
+            hint="create a key for backups without one: `ssh-keygen -t ed25519 -N '' -f FILE`",
+        )
+
+
+def _check_file(title: str, text: str, pattern: str, expected: str) -> None:
+    if len(text) > FILE_LENGTH_MAX:
+        raise InvalidError(
+            f"the {title} is larger than {FILE_LENGTH_MAX // 1024} KiB",
+            hint="keep only the entries for this server",
+        )
+    if not "".join(text.split()).isprintable() or not re.search(pattern, text):
+        raise InvalidError(f"the {title} is not valid", hint=f"provide {expected}")
 
 
 def _check_line(title: str, text: str) -> None:

@@ -10,6 +10,7 @@ import msgspec
 from vastskyd.cli.options import option
 from vastskyd.cli.secrets import STDIN, file_option, read_text, secret_from
 from vastskyd.model.backup_access import BackupCredentials, check_access, target_kind
+from vastskyd.model.errors import InvalidError
 
 
 class AccessOptions(msgspec.Struct, frozen=True):
@@ -62,7 +63,10 @@ class AccessOptions(msgspec.Struct, frozen=True):
 
 
 def _text(file: str | None, what: str) -> str:
-    return read_text(file, what) if file else ""
+    text = read_text(file, what) if file else ""
+    if file and not text.strip():
+        raise InvalidError(f"the {what} in {file} is empty", hint="check the name of the file")
+    return text
 
 
 def _secret(user: str | None, file: str | None, what: str) -> str:
