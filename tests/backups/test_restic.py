@@ -4,11 +4,14 @@ import os
 
 import pytest
 
+from tests.backups.test_access import SFTP
 from tests.backups.volume import PASSWORD, Volume
+from tests.requirements import require_program
 from vastskyd.backups.failures import explain, message_of
+from vastskyd.backups.target import Target
 from vastskyd.backups.values import VolumeInfo
 from vastskyd.model.backup_access import BackupAccess
-from vastskyd.model.errors import DamagedError, DeviceError, InvalidError, NoSpaceError
+from vastskyd.model.errors import DamagedError, DeniedError, DeviceError, InvalidError, NoSpaceError
 
 
 @pytest.fixture
@@ -43,6 +46,15 @@ def test_restic_does_not_inherit_its_settings_from_the_environment(install, monk
 def test_restic_stays_in_the_scheduling_group_of_its_caller(install, tmp_path):
     install(f"cut -d ' ' -f 6 /proc/$$/stat >{tmp_path}/session; echo []").check()
     assert int((tmp_path / "session").read_text()) == os.getsid(0)
+
+
+@pytest.mark.long
+def test_error_of_ssh_is_reported_even_if_restic_drops_it(install):
+    require_program("ssh", "openssh-client")
+    log = """$(echo "$*" | sed 's/.*sftp.args=-E\\([^ ]*\\).*/\\1/')"""
+    install(f'echo "Host key verification failed." >>{log}; echo "ssh command exited" >&2; exit 1')
+    with pytest.raises(DeniedError, match="unknown SSH host key"):
+        Target(SFTP).check()
 
 
 def test_failed_listing_is_not_an_empty_one(install):

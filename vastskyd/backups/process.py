@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from vastskyd.backups.failures import explain, is_permanent, message_of
 from vastskyd.model.backup_access import BackupAccess
-from vastskyd.model.errors import CancelledError
+from vastskyd.model.errors import CancelledError, VastskyError
 from vastskyd.model.units import KIB, MIB
 
 if TYPE_CHECKING:
@@ -62,12 +62,14 @@ class Process(io.RawIOBase):
         access: BackupAccess,
         limits: Limits,
         waits_for_source: Callable[[], bool],
+        ssh_log: str,
     ) -> None:
         assert child.stdout and child.stderr  # noqa: S101, PT018 - for mypy
         self._child = child
         self._access = access
         self._limits = limits
         self._waits_for_source = waits_for_source
+        self._ssh_log = ssh_log
         self._output, self._errors = child.stdout.fileno(), child.stderr.fileno()
         with suppress(OSError):
             fcntl.fcntl(self._output, fcntl.F_SETPIPE_SZ, MIB)
@@ -109,7 +111,7 @@ class Process(io.RawIOBase):
             pass
         self.close()
         if self._child.returncode not in (0, *accepted):
-            raise explain(self._access, self._child.returncode, self.messages)
+            raise self._failure(self._child.returncode)
 
     def close(self) -> None:
         """On SIGTERM restic removes its lock, provided that its output does not block."""
@@ -126,6 +128,11 @@ class Process(io.RawIOBase):
                         self._at_end(fd)
         finally:
             kill_group(self._child)
+
+    def _failure(self, status: int | None) -> VastskyError:
+        with open(self._ssh_log, errors="replace") as log:
+            from_ssh = filter(None, log.read(_LINE_MAX_BYTES).splitlines())
+        return explain(self._access, status, [*from_ssh, *self.messages])
 
     def _at_end(self, fd: int) -> None:
         self._open.remove(fd)
@@ -178,7 +185,7 @@ class Process(io.RawIOBase):
             ):
                 self._usage, self._active_s = usage, now_s
         if now_s - min([self._active_s, *self._failing_since_s.values()]) > patience_s:
-            raise explain(self._access, None, self.messages)
+            raise self._failure(None)
 
 
 def kill_group(child: "subprocess.Popen[bytes]") -> None:

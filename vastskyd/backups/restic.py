@@ -68,6 +68,11 @@ class Repository:
         uses_ssh = target_kind(self._access.url) == "sftp"
         with ExitStack() as stack:
             options, environment = self._settings(stack, version)
+            # restic often exits before it has passed on why ssh failed (startClient in
+            # internal/backend/sftp/sftp.go).
+            ssh_log = _memory_file(stack, "") if uses_ssh else os.devnull
+            if uses_ssh:
+                options.append(f"--option=sftp.args=-E{ssh_log} {self._ssh_arguments(stack)}")
             try:
                 child = subprocess.Popen(
                     ["setpriv", "--pdeathsig=TERM", "--", program, *options, *arguments],
@@ -81,7 +86,8 @@ class Repository:
                 )
             except OSError as error:
                 raise DeviceError(f"cannot start restic: {error}") from None
-            yield stack.enter_context(Process(child, self._access, self._limits, waits_for_source))
+            process = Process(child, self._access, self._limits, waits_for_source, ssh_log)
+            yield stack.enter_context(process)
 
     def run(self, *arguments: str, limit_bytes: int = OUTPUT_MAX_BYTES, cwd: str = "/") -> bytes:
         """Runs a command and returns its output."""
@@ -159,8 +165,6 @@ class Repository:
             options = [f"--cache-dir={self._cache_dir.absolute()}", "--cleanup-cache"]
         if access.ca_certificate:
             options.append(f"--cacert={_memory_file(stack, access.ca_certificate)}")
-        if target_kind(access.url) == "sftp":
-            options.append(f"--option=sftp.args={self._ssh_arguments(stack)}")
         return options, {name: value for name, value in environment.items() if value}
 
     def _ssh_arguments(self, stack: ExitStack) -> str:
