@@ -11,9 +11,12 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.usefixtures("program_environment")
-def test_benchmark_reports_three_ratios(tmp_path):
-    options = ("--size=10M", "--rounds=1", f"--directory={tmp_path}")
+@pytest.mark.parametrize(
+    ("mode", "count"), [(["--rounds=1"], 3), (["--restores", "--rounds=2"], 1)]
+)
+def test_benchmark_reports_its_ratios(tmp_path, mode, count):
+    options = ("--size=10M", *mode, f"--directory={tmp_path}")
     command = [sys.executable, "-m", "tools.bench.backups", *options]
     printed = subprocess.check_output(command, text=True)
-    assert printed.partition("Ratio within a round")[2].count("relative to") == 3
+    assert printed.partition("Ratio within a round")[2].count("relative to") == count
     assert not list(tmp_path.iterdir())

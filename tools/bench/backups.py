@@ -26,6 +26,13 @@ from vastskyd.model.units import GIB, MIB, format_size, parse_size
 PASSWORD = "benchmark"
 VOLUME_ID = "b" * 24
 FIRST, CHANGED, RESTORE = "first backup", "1 % changed", "restore"
+OPEN = "opening the repository"
+RESTIC = f"RESTIC_PASSWORD={PASSWORD} restic --cache-dir cache"
+SCRIPTS = {
+    FIRST: f"{RESTIC} --repo target init && {RESTIC} --repo target backup image",
+    CHANGED: f"{RESTIC} --repo target backup image",
+    RESTORE: f"{RESTIC} --repo target restore latest --target out && sync out/image",
+}
 
 
 class Sample(NamedTuple):
@@ -33,6 +40,10 @@ class Sample(NamedTuple):
     cpu_s: float
     peak_mib: float
     """The largest sum of the peak resident sizes of simultaneous processes."""
+
+
+Samples = dict[str, dict[str, list[Sample]]]
+"""The samples of each round, by step and by program."""
 
 
 def resident_mib(pid: int) -> float:
@@ -101,41 +112,70 @@ def engine_step(step: str) -> None:
     target.back_up(source)
 
 
+def prepare(image: Path, directory: Path, *, plain: bool) -> None:
+    (directory / "out").mkdir(parents=True)
+    (directory / "image").hardlink_to(image)
+    if not plain:
+        open_target(directory).initialize()
+
+
+def run_step(step: str, directory: Path, *, plain: bool) -> Sample:
+    ours = [sys.executable, "-m", "tools.bench.backups", "--step", step]
+    sample = measure(["sh", "-c", SCRIPTS[step]] if plain else ours, directory)
+    if step == RESTORE:
+        filecmp.clear_cache()
+        if not filecmp.cmp(directory / "image", directory / "out/image", shallow=False):
+            raise SystemExit("the restored image differs")
+        (directory / "out/image").unlink()
+    return sample
+
+
 def run_steps(image: Path, *, plain: bool) -> Iterator[tuple[str, Sample]]:
     with tempfile.TemporaryDirectory(dir=image.parent) as name:
-        directory = Path(name)
-        (directory / "image").hardlink_to(image)
-        (directory / "out").mkdir()
-        restic = f"RESTIC_PASSWORD={PASSWORD} restic --repo target --cache-dir cache"
-        scripts = {
-            FIRST: f"{restic} init && {restic} backup image",
-            CHANGED: f"{restic} backup image",
-            RESTORE: f"{restic} restore latest --target out && sync out/image",
-        }
-        if not plain:
-            open_target(directory).initialize()
-        for step, script in scripts.items():
+        prepare(image, Path(name), plain=plain)
+        for step in SCRIPTS:
             if step == CHANGED:
                 write_random(image, *changed_range(image.stat().st_size))
-            ours = [sys.executable, "-m", "tools.bench.backups", "--step", step]
-            yield step, measure(["sh", "-c", script] if plain else ours, directory)
-        if not filecmp.cmp(image, directory / "out/image", shallow=False):
-            raise SystemExit("the restored image differs")
+            yield step, run_step(step, Path(name), plain=plain)
+
+
+def compare_restores(directory: Path, size_bytes: int, rounds: int) -> None:
+    """Restores the same two backups in each round."""
+    (image := directory / "image").touch()
+    write_random(image, 0, size_bytes)
+    repositories = {"engine": f"target/{VOLUME_ID}", "restic": "target"}
+    for name in repositories:
+        prepare(image, directory / name, plain=name == "restic")
+        run_step(FIRST, directory / name, plain=name == "restic")
+    samples: Samples = {step: {name: [] for name in repositories} for step in (OPEN, RESTORE)}
+    for number in range(rounds):
+        for name in list(repositories)[:: -1 if number % 2 else 1]:
+            print(f"round {number + 1}: {name}", flush=True)
+            script = f"{RESTIC} --repo {repositories[name]} --no-lock cat config"
+            samples[OPEN][name].append(measure(["sh", "-c", script], directory / name))
+            samples[RESTORE][name].append(
+                run_step(RESTORE, directory / name, plain=name == "restic")
+            )
+    report(samples, size_bytes, rounds)
 
 
 def compare(directory: Path, size_bytes: int, rounds: int) -> None:
-    from tools.bench.objects.__main__ import print_table  # noqa: PLC0415 - not in measured steps
-
     sizes = {"engine": size_bytes, "restic": size_bytes, "engine, 1/10 size": size_bytes // 10}
     for size in set(sizes.values()):
         (directory / str(size)).touch()
         write_random(directory / str(size), 0, size)
-    samples: dict[str, dict[str, list[Sample]]] = defaultdict(lambda: {name: [] for name in sizes})
+    samples: Samples = defaultdict(lambda: {name: [] for name in sizes})
     for number in range(rounds):
         for name in list(sizes)[:: -1 if number % 2 else 1]:
             print(f"round {number + 1}: {name}", flush=True)
             for step, sample in run_steps(directory / str(sizes[name]), plain=name == "restic"):
                 samples[step][name].append(sample)
+    report(samples, size_bytes, rounds)
+
+
+def report(samples: Samples, size_bytes: int, rounds: int) -> None:
+    from tools.bench.objects.__main__ import print_table  # noqa: PLC0415 - not in measured steps
+
     print(
         f"\n{format_size(size_bytes)}, {os.cpu_count()} cores: median (range) of {rounds} rounds."
     )
@@ -152,6 +192,8 @@ def compare(directory: Path, size_bytes: int, rounds: int) -> None:
     }
     rows = {}
     for title, sides in ratios.items():
+        if any(step not in samples for step, _ in sides):
+            continue
         pairs = list(zip(*(samples[step][name] for step, name in sides), strict=True))
         rows[title] = {
             "by time": [above.seconds / below.seconds for above, below in pairs],
@@ -166,6 +208,7 @@ def main() -> None:
     add("--rounds", type=int, default=3)
     add("--size", type=parse_size, default=2 * GIB, help="the targets are defined for 10G")
     add("--directory", type=Path, default=Path("build"), help="needs 3.2 times the size")
+    add("--restores", action="store_true", help="repeat only the restores; needs 4 times the size")
     add("--step", choices=(FIRST, CHANGED, RESTORE), help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.step:
@@ -180,7 +223,8 @@ def main() -> None:
         (programs := Path(name, "programs")).mkdir()
         os.environ.update(backup_programs.environment(programs))
         os.environ["PYTHONPATH"] += os.pathsep + str(Path(__file__).resolve().parents[2])
-        compare(Path(name), options.size, options.rounds)
+        run = compare_restores if options.restores else compare
+        run(Path(name), options.size, options.rounds)
 
 
 if __name__ == "__main__":
