@@ -13,7 +13,7 @@ import pytest
 from tests.backups.volume import BLOCK_BYTES, PASSWORD, START_S, Volume, digest, restic
 from vastskyd.backups.target import Target
 from vastskyd.backups.values import Retention
-from vastskyd.model.errors import ConflictError, ExistsError, NotFoundError
+from vastskyd.model.errors import BusyError, ConflictError, ExistsError, NotFoundError
 from vastskyd.model.units import MIB, TIB
 
 pytestmark = pytest.mark.long
@@ -141,6 +141,24 @@ def test_retention_and_prune_free_space(volume):
     assert sum(pack.stat().st_size for pack in volume.packs()) < 2.2 * volume.size_bytes
     volume.check(manual, new)
     assert len(json.loads(restic(volume.repository, "snapshots", "--json"))) == 3
+
+
+def test_backup_runs_during_a_restore_and_cannot_remove_its_source(volume):
+    volume.fill()
+    old = volume.back_up()
+    restored, newer = {}, []
+
+    def write(offset, content):
+        if not restored:
+            volume.write(1)
+            newer.append(volume.back_up())
+            with pytest.raises(BusyError):
+                volume.target.apply_retention(volume.id, Retention(last=1))
+        restored[offset] = content
+
+    volume.target.restore(old, write)
+    assert digest(b"".join(restored.values())) == digest(volume.image(old.content))
+    volume.check(old, *newer)
 
 
 def test_clock_jumps_lose_neither_changes_nor_the_newest_backup(volume):
