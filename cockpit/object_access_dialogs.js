@@ -1,9 +1,9 @@
 // Dialogs for the access to an object store: its keys, its SpreadOSD API, and locating an object.
 
 import * as api from "./api.js";
-import { commaList, hostLink } from "./components.js";
+import { banner, commaList, hostLink } from "./components.js";
 import { ApiError } from "./dbus.js";
-import { openDialog } from "./dialog.js";
+import { errorText, openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, repeatOption, shellQuote, size, splitList, timestamp } from "./format.js";
 import { execute } from "./jobs.js";
@@ -43,8 +43,17 @@ export function addKey(store) {
             ...(read_only ? ["--read-only"] : []),
         ],
         submit: async (values, key) => {
-            await execute(request(values), key, format(_("Added key $0"), values.name));
+            let failure = null;
+            try {
+                await execute(request(values), key, format(_("Added key $0"), values.name));
+            } catch (error) { // the key stays if only its job has failed
+                const { keys } = await api.objectStore(store.name).catch(() => ({ keys: [] }));
+                if (!keys.some(each => each.key_id === id))
+                    throw error;
+                failure = error;
+            }
             return [
+                failure && banner("warning", _("The key is saved, but does not work yet"), errorText(failure)),
                 h("p", null, _("The secret is shown only now. Download the CA certificate, and set up the AWS CLI or an SDK:")),
                 h("pre", null, [
                     `export AWS_CA_BUNDLE=$PWD/${caFileName(store)}`,

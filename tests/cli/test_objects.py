@@ -77,6 +77,7 @@ def test_usage_errors_send_nothing_and_quote_no_secret(run: Run, cluster: FakeCl
         f"{CREATE} --index {DATABASE} --index-size 1G",
         f"{CREATE} --index-password-file -",
         f"adopt media --address {ADDRESS} --set 1=a",
+        f"{CREATE} --index-size 0",
         "change media",
         "key add media alice hunter2",
         "set weight media 0 10",
@@ -115,13 +116,13 @@ def test_the_output_of_create_sets_up_a_client(
         vastskyctl() { [ "$*" = "objects ca media" ] && cat ca; }
         aws() {
             cd / && cat "$AWS_CA_BUNDLE"
-            echo "$AWS_ENDPOINT_URL $AWS_ACCESS_KEY_ID $AWS_SECRET_ACCESS_KEY $*"
+            echo "$AWS_ACCESS_KEY_ID $AWS_SECRET_ACCESS_KEY $*"
         }"""
     seen = subprocess.check_output(
         ["sh", "-ec", "\n".join((programs, *commands))],
         cwd=tmp_path, env={"PATH": os.defpath}, text=True,
     )  # fmt: skip
-    call = f"{STORE.endpoint} {key.key_id} {key.secret} s3 mb s3://test"
+    call = f"{key.key_id} {key.secret} s3 mb s3://test --endpoint-url {STORE.endpoint}"
     assert seen == f"{STORE.ca_certificate}{call}\n"
     assert (key.name, key.read_only, key.buckets) == ("admin", False, ())
 
@@ -152,7 +153,7 @@ def test_a_secret_is_shown_only_if_the_key_was_added(run: Run, cluster: FakeClus
     cluster.steps = [job(JobKind.STORE, state=JobState.FAILED, error_code="Unreachable")]
     done = objects(run, "key add media a --read-only --bucket photos")
     assert done.exit_code == 5
-    assert f"={changes(cluster)[0].secret}\n  aws s3 ls s3://photos\n" in done.stdout
+    assert f"={changes(cluster)[0].secret}\n  aws s3 ls s3://photos " in done.stdout
     cluster.refuse = lambda each: (
         ExistsError("it exists") if isinstance(each, requests.AddStoreKey) else None
     )
@@ -166,6 +167,13 @@ def test_an_imported_secret_is_not_printed(run: Run, cluster: FakeCluster, outpu
     assert changes(cluster) == [
         requests.AddStoreKey(store="media", name="a", key_id="OLD", secret="hunter2")
     ]
+
+
+@pytest.mark.parametrize("line", ["key add media a", "set weight media 1 5"])
+def test_a_change_to_a_degraded_store_has_a_note(run: Run, cluster: FakeCluster, line: str) -> None:
+    assert objects(run, line).stderr == ""
+    cluster.store = replace(STORE, state=views.StoreState.DEGRADED, message="set 2: it is down")
+    assert objects(run, line).stderr == "note: object store media is degraded: set 2: it is down\n"
 
 
 def test_listings(run: Run, cluster: FakeCluster) -> None:

@@ -4,13 +4,16 @@ import re
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
 from tests.cockpit.scripted_cluster import ScriptedCluster
-from tests.dbus.fake_cluster import STORE
+from tests.dbus.fake_cluster import STORE, job
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.stores import StoreSettings
+from vastskyd.model.record import Record
 from vastskyd.simulator.live.host import SimulatedHost
 
 pytestmark = pytest.mark.long
@@ -102,6 +105,27 @@ def test_life_of_a_store(host: SimulatedHost, show: Show) -> None:
     assert_command(page, "objects delete media")
     page.click("Delete")
     page.shows("No object stores yet")
+
+
+def test_the_secret_of_a_saved_key_is_shown_although_its_job_fails(show: Show) -> None:
+    class FailingGateway(ScriptedCluster):
+        async def forward(self, request: Record) -> Record:
+            if not isinstance(request, requests.AddStoreKey):
+                return await super().forward(request)
+            if not request.dry_run:
+                self.secret = request.secret
+                key = replace(STORE.keys[0], name=request.name, key_id=request.key_id)
+                self.stores = (replace(STORE, keys=(key,)),)
+                self.ended = job(state=JobState.FAILED, message="m1 is down", error_code="Device")
+            return requests.JobStarted(job=job())
+
+    cluster = FailingGateway()
+    page = show(cluster).go("objects/media")
+    page.click("Add key")
+    page.fill("Name", "alice")
+    page.click("Add")
+    page.shows("does not work yet", "m1 is down")
+    page.find("dialog pre", cluster.secret)
 
 
 def test_counters_certificate_and_locating(show: Show, tmp_path: Path) -> None:

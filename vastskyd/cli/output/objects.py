@@ -67,6 +67,12 @@ def show_key_hint(store: views.StoreView) -> None:
         say(f"\nClients need an access key: `vastskyctl objects key add {store.name} NAME`")
 
 
+def note_outage(store: views.StoreView) -> None:
+    """A change does not wait for gateways that are down."""
+    if store.state is not views.StoreState.SERVING:
+        say(f"note: object store {store.name} is {store.state}: {store.message}", err=True)
+
+
 def spread_properties(spread: views.SpreadView | None) -> tuple[tuple[str, str], ...]:
     if spread is None:
         return ()
@@ -148,7 +154,8 @@ def show_access(
         f"export AWS_ENDPOINT_URL={shlex.quote(store.endpoint)}",
         f"export AWS_ACCESS_KEY_ID={access.key_id}",
         f"export AWS_SECRET_ACCESS_KEY={access.secret}",
-        f"aws s3 {first_call}",
+        # The AWS CLI ignores that variable before version 2.13, and would contact Amazon.
+        f"aws s3 {first_call} --endpoint-url $AWS_ENDPOINT_URL",
     ):
         click.echo(cell(f"  {command}"))
 

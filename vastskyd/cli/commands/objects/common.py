@@ -12,6 +12,7 @@ from vastskyd.cli.commands.share.common import standby_heads
 from vastskyd.cli.completion import head_names, store_names
 from vastskyd.cli.job_wait import job_error, start_job, wait_visibly
 from vastskyd.cli.options import not_empty, option
+from vastskyd.cli.output.objects import note_outage
 from vastskyd.cli.secrets import file_option, secret_from
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -107,4 +108,6 @@ def change_store(
         start_job(client, request, as_json=as_json, no_wait=no_wait)
         return None
     wait_for(client, client.ask(request, requests.JobStarted).job, as_json=as_json)
-    return ask_store(client, name)
+    store = ask_store(client, name)
+    note_outage(store)
+    return store

@@ -61,7 +61,10 @@ def _store_options(command: Callable[..., None]) -> Callable[..., None]:
 
 def _index_bytes(ctx: click.Context, param: click.Parameter, value: str | None) -> int:
     """Returns 0, the request's default, only if the option is absent."""
-    return 0 if value is None else max(size_bytes(ctx, param, (value,)), 1)
+    found = 0 if value is None else size_bytes(ctx, param, (value,))
+    if value is not None and not found:
+        raise click.BadParameter("it must not be 0", ctx, param)
+    return found
 
 
 @click.command(cls=WithSize)
@@ -141,9 +144,9 @@ def adopt(
 ) -> None:
     """Start an object store on restored or cloned volumes.
 
-    The volumes must be detached, and are renamed to NAME-index and NAME-set-ID. The sets must be
-    from the hour after the index. The store deletes the files that the index does not list. Like a
-    new store, it gets a new CA and the access key `admin`.
+    The volumes must be detached, and are renamed to NAME-index and NAME-set-ID. Name all sets, from
+    the hour after the index. The store deletes the files that the index does not list. Like a new
+    store, it gets a new CA and the access key `admin`.
 
     \b
     Example:

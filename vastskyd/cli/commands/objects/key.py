@@ -19,7 +19,7 @@ from vastskyd.cli.options import (
     not_empty,
     option,
 )
-from vastskyd.cli.output.objects import show_access, show_keys
+from vastskyd.cli.output.objects import note_outage, show_access, show_keys
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.cli.secrets import CommandWithSecret, file_option, secret_from
@@ -133,6 +133,7 @@ def add_key(
     else:
         show_access(access, request.name, read_only=request.read_only, buckets=request.buckets)
     wait_for(client, job, as_json=as_json)
+    note_outage(store)
 
 
 @key.command()
@@ -144,7 +145,8 @@ def add_key(
 def remove(store: str, name: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Remove an access key, given by name or id.
 
-    Its presigned URLs stop working too. Its objects stay.
+    Its presigned URLs stop working too. Its objects stay. The command fails if a gateway on an
+    unreachable head may still accept the key.
 
     \b
     Example:
