@@ -7,6 +7,7 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.stores import (
+    SIZE_BYTES,
     gateways,
     new_key,
     new_set,
@@ -202,6 +203,22 @@ def test_a_power_cut_during_creation_and_drain(victim: str, after_s: float) -> N
 
 
 @pytest.mark.long
+def test_status_warns_of_a_nearly_full_set() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store())
+        for count, is_full in ((55, False), (5, True)):  # of 64 MiB beside the reserve
+            for _ in range(count):
+                put(cluster, "a")
+            await asyncio.sleep(10)
+            assert ("store-lacks-space" in await problems(cluster)) == is_full
+        await cluster.do(requests.GrowVolume(volume="media-set-1", size_bytes=2 * SIZE_BYTES))
+        await asyncio.sleep(10)
+        assert not await problems(cluster)
+
+    simulate(body)
+
+
+@pytest.mark.long
 def test_counters_cause_no_reports(monkeypatch: pytest.MonkeyPatch) -> None:
     reports: list[object] = []
     take = Manager._take_report
@@ -214,7 +231,7 @@ def test_counters_cause_no_reports(monkeypatch: pytest.MonkeyPatch) -> None:
         await cluster.do(new_store(head="n2"))
         await asyncio.sleep(60)
         reports.clear()
-        for number in range(60):
+        for number in range(50):
             put(cluster, str(number))
             await asyncio.sleep(1)
         assert len(set(reports)) <= len(cluster.world.hosts)

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import msgspec
 
-from vastskyd.head.planning.serving import ServiceGoal, claims, is_draining, needs_stop
+from vastskyd.head.planning.serving import ServiceGoal, claims, is_draining, lacks_space, needs_stop
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, VastskyError
 from vastskyd.model.ids import VolumeId
@@ -118,6 +118,7 @@ class VolumeServices:
             clients=self._clients,
             objects=self._goal.objects,
             configured=is_configured,
+            lacks_space=lacks_space(served, self._status.gateway),
             undrained_bytes=drain.stored_bytes,
             drained=drain.drained,
             drain_problem=drain.drain_problem[:TEXT_LENGTH_MAX],

@@ -64,6 +64,8 @@ class WithStore(State):
     """The volume's head also serves an object store."""
 
     def reason(self, operation: Operation) -> str:
+        if isinstance(operation, operations.CreateStore):
+            return "not enough space"
         is_emptying = isinstance(operation, operations.EmptyHead)
         return "no other host" if is_emptying else ""  # the index has a copy on each of three hosts
 

@@ -5,10 +5,15 @@ from collections.abc import Collection
 import msgspec
 
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
+from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.serving import Serving, Share, mount_point
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import VolumeSpec
+from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import PreviousVersion, ServedVolume
+
+# A gateway leaves this much of its set free.
+_SET_RESERVE_BYTES = 64 * MIB
 
 
 class ServiceGoal(msgspec.Struct, frozen=True):
@@ -92,6 +97,14 @@ def is_draining(served: ServedVolume | None) -> bool:
     objects = None if served is None else served.objects
     routes = () if objects is None else objects.config.sets
     return any(each.draining and objects and each.id == objects.set_id for each in routes)
+
+
+def lacks_space(served: ServedVolume | None, report: GatewayReport | None) -> bool:
+    """Returns whether less than a tenth of a gateway's volume can still be used."""
+    if served is None or served.objects is None or report is None or not report.size_bytes:
+        return False
+    reserve_bytes = _SET_RESERVE_BYTES if served.objects.set_id else 0
+    return report.free_bytes - reserve_bytes < (report.size_bytes - reserve_bytes) // 10
 
 
 def claims(served: ServedVolume | None) -> frozenset[str]:

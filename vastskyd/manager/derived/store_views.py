@@ -6,7 +6,7 @@ from vastskyd.manager.derived.health import Health, volume_health
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import reachable
-from vastskyd.manager.state.services import is_stopped
+from vastskyd.manager.state.services import is_stopped, service_report
 from vastskyd.manager.state.store_status import MISSING, current_report, part_state, store_state
 from vastskyd.manager.state.stores import (
     Store,
@@ -190,3 +190,6 @@ def store_problems(context: PlanningContext) -> Iterator[views.Problem]:
             if store_of(records, volume) is None:
                 message = f"volume {volume.name} is a set of an object store whose index is missing"
                 yield problem("store-failed", Severity.ERROR, volume, message)
+            elif (report := service_report(context, volume)) and report.lacks_space:
+                message = f"volume {volume.name} is nearly full; enlarge it with `volume grow`"
+                yield problem("store-lacks-space", Severity.WARNING, volume, message)

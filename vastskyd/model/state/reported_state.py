@@ -232,6 +232,8 @@ class ServiceReport(SparseRecord):
     """The digest of the gateway's settings that the report refers to; empty without a gateway."""
     configured: bool = False
     """Whether the gateway has applied them. It stays `ready` while it does."""
+    lacks_space: bool = False
+    """Whether the gateway's volume is nearly full."""
     undrained_bytes: int = 0
     drained: bool = False
     """As in GatewayReport, whose counters are not reported because they change all the time."""

@@ -112,9 +112,8 @@ class FakeGateways:
             problem = "the gateway does not reach the index"
         elif not is_draining:
             index.closed.discard(own)
-        else:
+        elif not (problem := self._move_one(service)) and not index.files(own):
             index.closed.add(own)
-            problem = self._move_one(service)
         files = index.files(own)
         stored_bytes = sum(each.size_bytes for each in files)
         return GatewayReport(

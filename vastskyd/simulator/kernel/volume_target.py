@@ -33,9 +33,10 @@ class FakeVolumeTarget:
             served, steps = self._kernel.served.get(volume), self._kernel.steps.get(volume)
             if served is None or steps is None:
                 return ServiceStatus()
+            has_index = served.objects is None or self._gateways.has_index(served.objects)
             return ServiceStatus(
                 mounted=served.serving.mount is not None,
-                ready=steps.running and steps.reachable,
+                ready=steps.running and steps.reachable and has_index,
                 problem="" if steps.running else self._failure(served),
                 disconnected=steps.cut,
                 gateway=self._gateways.report(served.objects, served.size_bytes)
