@@ -5,6 +5,7 @@ import asyncio
 import msgspec
 import pytest
 
+from tests.sim import full_pass, shapes
 from tests.sim.cluster import SimCluster
 from tests.sim.stores import (
     SIZE_BYTES,
@@ -27,6 +28,7 @@ from vastskyd.manager.service import Manager
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError
 from vastskyd.simulator.kernel.gateways import INDEX_WAIT_S
 
@@ -67,6 +69,22 @@ def test_gateways_follow_the_index_to_its_next_head() -> None:
         await until_state(cluster, "serving")
 
     simulate(body)
+
+
+@pytest.mark.long
+def test_a_head_without_disks_learns_that_a_set_has_moved() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.join("h3", Role.HEAD, disk_bytes=0)
+        await asyncio.sleep(10)
+        await cluster.do(new_store(head="h1"))
+        for head in ("h2", "h3"):
+            await asyncio.sleep(10)
+            await cluster.do(requests.FailoverVolume(volume="media-set-1", head=head))
+            (route,) = gateways(cluster)["media-index"][1].config.sets
+            assert route.host == cluster.world.hosts[head].addresses[0]
+
+    with full_pass.compared():
+        shapes.simulate(body, lambda: SimCluster(1, disk_bytes=4 * SIZE_BYTES))
 
 
 @pytest.mark.long

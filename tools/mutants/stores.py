@@ -59,10 +59,10 @@ MUTANTS = (
     ),
     mutant(
         "store-gateways-miss-a-failover",
-        "gateways keep the former head of the index",
+        "gateways keep the former head of a set",
         "vastskyd/manager/derived/dependents.py",
         ("record.store, head_of(record))", "record.store)"),
-        f"{_FAILURES}::test_gateways_follow_the_index_to_its_next_head",
+        f"{_FAILURES}::test_a_head_without_disks_learns_that_a_set_has_moved",
     ),
     mutant(
         "store-gateway-waits-for-the-former-index",
