@@ -1,7 +1,7 @@
 // Dialogs for the access to an object store: its keys, its SpreadOSD API, and locating an object.
 
 import * as api from "./api.js";
-import { banner, commaList, hostLink } from "./components.js";
+import { banner, button, commaList, hostLink, properties } from "./components.js";
 import { ApiError } from "./dbus.js";
 import { errorText, openDialog } from "./dialog.js";
 import { h } from "./dom.js";
@@ -14,12 +14,34 @@ const _ = cockpit.gettext;
 
 const BASE32 = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 const HEX = "0123456789abcdef";
+const REVOKE_MS = 60000;
 
 /** The alphabet's length must divide 256. */
 const randomText = (alphabet, length) =>
     [...crypto.getRandomValues(new Uint8Array(length))].map(byte => alphabet[byte % alphabet.length]).join("");
 
-export const caFileName = store => `${store.name}-ca.pem`;
+const caFileName = store => `${store.name}-ca.pem`;
+
+export const downloadCaButton = store => button(_("Download CA certificate"), () => {
+    const href = URL.createObjectURL(new Blob([store.ca_certificate], { type: "application/octet-stream" }));
+    Object.assign(document.createElement("a"), { href, download: caFileName(store) }).click();
+    setTimeout(() => URL.revokeObjectURL(href), REVOKE_MS);
+});
+
+const credentials = (store, id, secret) => h("div", { class: "credentials" },
+    h("p", null, _("The secret is shown only now.")),
+    properties(
+        [_("Endpoint"), h("code", null, store.endpoint)],
+        [_("Access key ID"), h("code", null, id)],
+        [_("Secret key"), h("code", null, secret)],
+        [_("CA certificate"), downloadCaButton(store)]),
+    h("details", null, h("summary", null, _("Commands for the AWS CLI")), h("pre", null, [
+        `export AWS_CA_BUNDLE=$PWD/${caFileName(store)}`,
+        `export AWS_ENDPOINT_URL=${shellQuote(store.endpoint)}`,
+        `export AWS_ACCESS_KEY_ID=${id}`,
+        `export AWS_SECRET_ACCESS_KEY=${secret}`,
+        "aws s3 ls --endpoint-url $AWS_ENDPOINT_URL",
+    ].join("\n"))));
 
 /** The secret exists only in this dialog: vastskyd never returns it. */
 export function addKey(store) {
@@ -54,13 +76,7 @@ export function addKey(store) {
             }
             return [
                 failure && banner("warning", _("The key is saved, but does not work yet"), errorText(failure)),
-                h("p", null, _("The secret is shown only now. Download the CA certificate, and set up the AWS CLI or an SDK:")),
-                h("pre", null, [
-                    `export AWS_CA_BUNDLE=$PWD/${caFileName(store)}`,
-                    `export AWS_ENDPOINT_URL=${shellQuote(store.endpoint)}`,
-                    `export AWS_ACCESS_KEY_ID=${id}`,
-                    `export AWS_SECRET_ACCESS_KEY=${secret}`,
-                ].join("\n")),
+                credentials(store, id, secret),
             ];
         },
     });

@@ -18,8 +18,6 @@ import { pageSortNote, sortedTable, table } from "./table.js";
 
 const _ = cockpit.gettext;
 
-const REVOKE_MS = 60000;
-
 export const storeLink = name => link(["objects", name], {}, name);
 
 const stateCell = (state, text) => h("div", null, badge(state), text && h("div", { class: "note" }, message(text)));
@@ -75,7 +73,7 @@ export const viewOne = ({ store, jobs, events }) =>
 function summaryCard(store) {
     const [state, kind] = storeState(store);
     const actions = [
-        button(_("Download CA certificate"), () => download(access.caFileName(store), store.ca_certificate)),
+        access.downloadCaButton(store),
         button(_("Settings"), () => dialogs.configure(store)),
         button(_("Delete"), () => dialogs.remove(store), { kind: "danger" }),
     ];
@@ -87,16 +85,10 @@ function summaryCard(store) {
             [_("Floating IP address"), store.address],
             [_("DNS names"), store.dns_names.join(", ")],
             [_("Size"), size(store.size_bytes)],
-            [_("Racks per file"), number(store.locations)],
+            [_("Locations per file"), number(store.locations)],
             [_("External index"), store.index_url],
             [_("CA certificate expires"), timestamp(store.ca_expires)]),
         h("details", null, h("summary", null, _("CA certificate")), h("pre", null, store.ca_certificate)));
-}
-
-function download(name, text) {
-    const href = URL.createObjectURL(new Blob([text], { type: "application/octet-stream" }));
-    Object.assign(document.createElement("a"), { href, download: name }).click();
-    setTimeout(() => URL.revokeObjectURL(href), REVOKE_MS);
 }
 
 function keysCard(store) {
@@ -125,7 +117,11 @@ function setsCard(store) {
     const columns = [
         { title: _("Volume"), cell: part => volumeLink(part.volume) },
         { title: _("State"), cell: part => stateCell(storePartState(part), part.message) },
-        { title: _("Host"), cell: part => part.head && [hostLink(part.head), part.rack && note(` (${part.rack})`)] },
+        {
+            title: _("Host"),
+            cell: part => h("div", null, part.head && hostLink(part.head),
+                store.locations > 1 && part.id > 0 && h("div", { class: "note" }, format(_("Location $0"), part.rack))),
+        },
         { title: _("Copies"), numeric: true, cell: part => `${number(part.copies_in_sync)}/${number(part.copies)}` },
         { title: _("Weight"), numeric: true, cell: part => part.id > 0 && number(part.weight) },
         { title: _("Files"), numeric: true, cell: measured("items", number) },

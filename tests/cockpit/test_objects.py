@@ -45,6 +45,7 @@ def test_life_of_a_store(host: SimulatedHost, show: Show) -> None:
     page.field("Read only").click()
     assert_command(page, "objects key add media web --bucket photos --bucket videos --read-only")
     page.click("Add")
+    page.click("Commands for the AWS CLI", css="summary")
     shown = dict(re.findall(r"export (\w+)=(\S+)", page.find("dialog pre").text))
     (key,) = settings(host).keys
     assert (shown["AWS_ACCESS_KEY_ID"], shown["AWS_SECRET_ACCESS_KEY"]) == (key.id, key.secret)
@@ -125,7 +126,7 @@ def test_the_secret_of_a_saved_key_is_shown_although_its_job_fails(show: Show) -
     page.fill("Name", "alice")
     page.click("Add")
     page.shows("does not work yet", "m1 is down")
-    page.find("dialog pre", cluster.secret)
+    page.find("dialog dd", cluster.secret)
 
 
 def test_counters_certificate_and_locating(show: Show, tmp_path: Path) -> None:
@@ -133,7 +134,7 @@ def test_counters_certificate_and_locating(show: Show, tmp_path: Path) -> None:
     page = show(cluster).go("objects")
     page.click("media")
     page.shows("Object store media", STORE.endpoint, "192.0.2.20:18800")
-    page.find("tr", "media-set-1Servingm1 (a)2/21081,2204.0 GiB1.0 GiB free")
+    page.find("tr", "media-set-1Servingm12/21081,2204.0 GiB1.0 GiB free")
 
     page.devtools("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
     page.click("Download CA certificate")
