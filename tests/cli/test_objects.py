@@ -221,6 +221,8 @@ def test_top_shows_rates_only_between_comparable_samples(capsys: pytest.CaptureF
     assert row(clock_s=20.0) == unknown  # the gateway has restarted
     assert row(clock_s=25.0, epoch=2, **busy) == unknown
     assert row(clock_s=30.0, epoch=2, message="no answer", **busy) == unknown
+    rates.show(views.StoreStatistics(parts=(replace(STORE_STATISTICS.parts[1], message="down"),)))
+    assert capsys.readouterr().out.endswith("No counters:\n  1: down\n")
 
 
 def test_top_once(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:

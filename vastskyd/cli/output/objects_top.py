@@ -2,6 +2,7 @@
 
 from vastskyd.cli.output.objects import contents, part_name
 from vastskyd.cli.output.table import Column, print_table
+from vastskyd.cli.output.text import print_list
 from vastskyd.model.api.views import StorePartStatistics, StoreStatistics
 from vastskyd.model.units import format_size
 
@@ -9,7 +10,6 @@ _COLUMNS = (
     Column("SET"), Column("HEAD", spare=1), Column("READS/S"), Column("WRITES/S"),
     Column("DELETES/S", spare=4), Column("ERRORS/S", spare=3), Column("READ/S", spare=6),
     Column("WRITTEN/S", spare=6), Column("ITEMS"), Column("USED", spare=5), Column("FREE", spare=2),
-    Column("MESSAGE", least=24, spare=7),
 )  # fmt: skip
 _REQUESTS = ("reads", "writes", "deletes", "errors")
 _BYTES = ("read_bytes", "written_bytes")
@@ -33,6 +33,8 @@ class Rates:
 
     def show(self, statistics: StoreStatistics) -> None:
         print_table(_COLUMNS, [self._row(part) for part in statistics.parts])
+        silent = (part for part in statistics.parts if part.message)
+        print_list("No counters", [f"{part_name(part.id)}: {part.message}" for part in silent])
 
     def _row(self, part: StorePartStatistics) -> tuple[str, ...]:
         rates = self._rates[part.id]
@@ -43,7 +45,6 @@ class Rates:
             *(format_size(int(rates[name])) if rates and part.id else "" for name in _BYTES),
             *contents(part),
             "" if part.message else format_size(part.free_bytes),
-            part.message,
         )
 
 
