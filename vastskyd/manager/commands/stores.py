@@ -253,6 +253,6 @@ def _spread(request: requests.SetStoreSpread) -> Spread | None:
         bucket=store_checks.bucket_name(request.bucket),
         networks=store_checks.checked_list(request.networks, nfs_network, "networks"),
         read_only=request.read_only or is_past,
-        at_time_s=int(request.at_time_s) if request.at_time_s else None,
+        at_time=int(request.at_time_s) if request.at_time_s else None,
         at_name=name or None,
     )

@@ -148,7 +148,7 @@ def _spread_view(context: PlanningContext, store: Store) -> views.SpreadView | N
         bucket=spread.bucket,
         networks=spread.networks,
         read_only=spread.read_only,
-        at_time_s=float(spread.at_time_s or 0),
+        at_time_s=float(spread.at_time or 0),
         at_name=spread.at_name or "",
         rpc_address=rpc,
         http_url=http and f"http://{http}",

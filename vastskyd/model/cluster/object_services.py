@@ -67,7 +67,8 @@ class Spread(SparseRecord):
     bucket: str
     networks: tuple[str, ...]
     read_only: bool = False
-    at_time_s: int | None = None
+    at_time: int | None = None
+    """A `vtime`: whole seconds since 1970."""
     at_name: str | None = None
 
     def grant(self) -> str:

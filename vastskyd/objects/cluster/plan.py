@@ -65,6 +65,6 @@ def spread_options(spread: SpreadService) -> SpreadOptions:
     return SpreadOptions(
         bucket=spread.bucket,
         networks=tuple(map(ip_network, spread.networks)),
-        read_only=spread.read_only or (spread.at_time_s, vname) != (None, None),
-        default_version=Selector(at_time=spread.at_time_s, vname=vname),
+        read_only=spread.read_only or (spread.at_time, vname) != (None, None),
+        default_version=Selector(at_time=spread.at_time, vname=vname),
     )
