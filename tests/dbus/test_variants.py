@@ -186,6 +186,9 @@ def _values(hint: typing.Any, name: str) -> st.SearchStrategy[typing.Any]:
     if typing.get_origin(hint) is tuple:
         inner = typing.get_args(hint)[0]
         return st.lists(_values(inner, name), max_size=3).map(tuple)
+    if isinstance(hint, type) and issubclass(hint, Record):
+        hints = typing.get_type_hints(hint)
+        return st.builds(hint, **{key: _values(hints[key], key) for key in hint.__struct_fields__})
     return st.from_type(hint)
 
 
