@@ -5,13 +5,14 @@ standard input makes it write some more, read everything back, and print a summa
 """
 
 import json
+import os
 import random
 import select
 import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import boto3
@@ -131,8 +132,8 @@ class Client:
         """Returns the counts so far, and the longest time without a PUT since the last check."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
-        require(self._process.poll() is None, "the S3 client has failed; see its traceback")
-        print(file=self._process.stdin, flush=True)
+        with suppress(BrokenPipeError):
+            os.write(self._process.stdin.fileno(), b"\n")
         summary = self._process.stdout.readline()
         require(bool(summary), "the S3 client has failed; see its traceback")
         return dict(json.loads(summary))

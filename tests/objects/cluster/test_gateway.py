@@ -3,8 +3,10 @@
 import asyncio
 import shutil
 import socket
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 from botocore.exceptions import ClientError
@@ -15,8 +17,12 @@ from tests.objects.certificates import create_tls
 from tests.objects.cluster.units import KEY, Volume, identity_of
 from tests.objects.gateways import SMALL, data_files, payload
 from tests.waiting import HANG_LIMIT_S, block_until
-from vastskyd.model.cluster.object_services import GatewayKey, SpreadService
+from tools.cluster import s3_client
+from tools.cluster.checks import CheckError
+from vastskyd.manager.rules.store_certificates import internal_pair, new_ca, tls_pair
+from vastskyd.model.cluster.object_services import GatewayKey, SpreadService, TlsIdentity
 from vastskyd.model.errors import DeviceError, NotFoundError
+from vastskyd.peers.store_ca import certify
 from vastskyd.transports.served import objects
 
 pytestmark = pytest.mark.long
@@ -130,6 +136,39 @@ def test_requests_wait_for_the_index_and_for_a_set_at_their_new_addresses(site, 
         read.result(HANG_LIMIT_S)
     assert second.processes["gateway"].pid == pid
     assert second.processes["gateway"].poll() is None
+
+
+def test_volumes_start_with_another_ca_of_the_manager(site, s3):
+    """As in a store that adopts restored volumes."""
+    own = site.add_set(1)
+    put(s3, "a")
+    context = SimpleNamespace(certify=certify, wall_s=time.time())
+    ca = new_ca(context, "media")
+    pairs = internal_pair(context, ca), tls_pair(context, ca, ("127.0.0.1",))
+    internal, public = (TlsIdentity(certificate=each.certificate, key=each.key) for each in pairs)
+    for volume in (own, site.index):
+        volume.change(authority=ca.certificate, identity=internal, s3_identity=public)
+        for step in list(volume.processes):
+            volume.kill(step)
+            volume.start(step)
+    site.publish()
+    (site.directory / "ca.pem").write_text(ca.certificate)
+    check(site.index.client(ca=site.directory / "ca.pem"), "a")
+
+
+def test_the_guests_client_sees_no_loss_across_kills_but_would_notice_one(site, s3):
+    own = site.add_set(1)
+    url = f"https://127.0.0.1:{site.index.service.s3_port}"
+    with s3_client.verifying_client((), url, str(site.tls.ca), KEY.id, KEY.secret) as client:
+        client.check()
+        for volume in (own, site.index):
+            for step in list(volume.processes):
+                volume.kill(step)
+                volume.start(step)
+        assert client.check()["puts"] >= 16
+        s3.put_object(Bucket=s3_client.BUCKET, Key="first", Body=b"other data")
+        with pytest.raises(CheckError):
+            client.check()
 
 
 def test_a_gateway_starts_while_another_set_has_no_head(site, s3):
