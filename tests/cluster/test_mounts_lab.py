@@ -178,6 +178,7 @@ def test_a_volume_that_comes_late_is_mounted_when_it_comes(
     head.shutdown(SHUTDOWN_LIMIT_S)
     cluster.power_on(HEAD)
     eventually("it is mounted", lambda: is_mounted(head, "/mnt/late"), LATE_S + 240)
+    eventually("the volume with an attach unit is mounted", lambda: is_mounted(head), 120)
     ready = "systemctl show -P ActiveEnterTimestampMonotonic vastskyd.service"
     assert int(head.run(ready).stdout) > 90e6
 
