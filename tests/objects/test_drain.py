@@ -99,3 +99,16 @@ async def test_own_set_stays_readable_if_only_further_sets_are_listed(core):
     assert await get(core, b"old") == payload(SMALL)
     await core.delete("b", b"old")
     await assert_no_leaks(core)
+
+
+async def test_the_second_rack_can_be_drained_once_one_location_is_enough(core):
+    core.options = replace(core.options, locations=2)
+    await configure(core, [1, 2])
+    await core.put("b", b"k", payload(SMALL))
+    await configure(core, [1], draining=[2])
+    with pytest.raises(errors.UnavailableError, match="No set in another rack"):
+        await maintenance.drain(core, core.sets.get(2))
+    core.options = replace(core.options, locations=1)
+    await maintenance.drain(core, core.sets.get(2))
+    assert await sets_of(core, b"k") == (1,)
+    assert await get(core, b"k") == payload(SMALL)

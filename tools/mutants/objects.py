@@ -10,6 +10,7 @@ _POSTGRES = "vastskyd/objects/index/postgres.py"
 _SYNCED = "tests/objects/test_crashes.py::test_file_and_directories_are_synced_before_the_commit"
 _FENCED = "tests/objects/test_postgres.py::test_fenced_server_gives_no_stale_answer"
 _CLAIMS = "tests/objects/test_set_claims.py"
+_SAFETY = "tests/objects/cluster/test_safety.py"
 _SETS = "tests/objects/test_sets.py"
 
 MUTANTS = (
@@ -75,6 +76,20 @@ MUTANTS = (
         "vastskyd/objects/maintenance.py",
         ("avoid_racks=racks", "avoid_racks=()"),
         f"{_SETS}::test_drain_moves_everything_and_keeps_the_racks_apart",
+    ),
+    mutant(
+        "objects-fenced-gateway-answers",
+        "a gateway that was left on a former head accepts revoked keys",
+        "vastskyd/objects/cluster/gateway.py",
+        ("create_server(self._client_store)", "create_server(store)"),
+        f"{_SAFETY}::test_a_gateway_whose_volume_refuses_writes_does_not_answer",
+    ),
+    mutant(
+        "objects-foreign-index-used",
+        "a store serves and changes the objects in another store's database",
+        "vastskyd/objects/cluster/gateway.py",
+        ("self._index.expected_id = known", "pass"),
+        f"{_SAFETY}::test_the_database_of_another_store_is_refused",
     ),
     mutant(
         "objects-upload-ends-on-drained-set",

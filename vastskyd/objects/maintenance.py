@@ -86,6 +86,8 @@ async def _move(store: Store, file: File) -> None:
     if file not in copies:
         return
     racks = store.sets.racks([copy.set_id for copy in copies if copy != file])
+    if len(racks) >= store.options.locations and store.sets.writable_racks() <= racks:
+        racks = set()  # the number of locations was reduced, and no other rack remains
     source = Content(copies, store.index, store.sets).chunks(0, file.size)
     async with aclosing(source), Writer(store.sets, 1, inline=False, avoid_racks=racks) as writer:
         data = await writer.receive(source, (), None)

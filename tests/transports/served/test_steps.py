@@ -266,3 +266,17 @@ def test_the_networks_are_those_in_which_an_address_can_be_added(head):
         head.sh(f"ip address add {address} dev lan")
     code = "from vastskyd.kernel.networks import networks; print(*networks())"
     assert head.sh(f"{sys.executable} -c '{code}'") == "192.0.2.0/24\n"
+
+
+def test_an_ipv6_address_works_beside_a_former_heads_and_is_no_source_address(head):
+    """A head that is cut off from the cluster can still have the address."""
+    head.sh("ip link add name lan type veth peer name other")
+    for link, address in (("lan", "2001:db8::1/64"), ("other", "2001:db8::20/128")):
+        head.sh(f"ip address add {address} dev {link} nodad; ip link set {link} up")
+    head.configure(replace(ISCSI, serving=replace(ISCSI.serving, address="2001:db8::20/64")))
+    assert head.step("address_start", "arping() { :; }") == ""
+    assert "2001:db8::20" in head.sh("ip address show dev lan -tentative")
+    head.sh("ip address delete 2001:db8::20/128 dev other")
+    assert "src 2001:db8::1 " in head.sh("ip route get 2001:db8::21")
+    assert head.step("address_stop") == ""
+    assert "2001:db8::20" not in head.sh("ip address")

@@ -26,8 +26,15 @@ from vastskyd.model.protocol import object_units
 from vastskyd.model.protocol.object_units import ControlReply, ControlRequest, UnitSettings
 from vastskyd.objects import gateway
 from vastskyd.objects.cluster import plan
+from vastskyd.objects.cluster.lease import Lease, LeasedIndex
 from vastskyd.objects.cluster.monitor import Monitor
-from vastskyd.objects.cluster.unit import lock_volume, read_settings, reporting
+from vastskyd.objects.cluster.unit import (
+    lock_volume,
+    read_index_id,
+    read_settings,
+    record_index_id,
+    reporting,
+)
 from vastskyd.objects.errors import (
     ConfigError,
     InvalidArgumentError,
@@ -35,6 +42,7 @@ from vastskyd.objects.errors import (
     StoreError,
     UnavailableError,
 )
+from vastskyd.objects.index import schema
 from vastskyd.objects.index.postgres import PostgresDatabase
 from vastskyd.objects.program import sockets
 from vastskyd.objects.program.supervisor import notify
@@ -68,6 +76,7 @@ class _Gateway:
         self._directory = directory
         self._volume = volume
         self._service = service = settings.service
+        self._is_anchor = bool(service.index_url) and not service.set_id
         self._settings_state: object = None
         self._options = plan.store_options(service, volume, tls := plan.tls_files(directory))
         index_tls = None if service.index_url else create_context(tls, server=False)
@@ -77,6 +86,7 @@ class _Gateway:
         ports = (service.spread.rpc_port, service.spread.http_port) if service.spread else (0, 0)
         self._rpc, self._http = (sockets.listen_everywhere(settings.address, p) for p in ports)
         self._store: Store | None = None
+        self._client_store: Store | None = None
         self._monitor: Monitor | None = None
         self._started = False
         self._start_problem = self._settings_problem = ""
@@ -110,7 +120,7 @@ class _Gateway:
         async with AsyncExitStack() as stack:
             stack.push_async_callback(self._index.close)
             await stack.enter_async_context(gateway.running([("Reload", self._reload, _POLL_S)]))
-            for step in (self._open_index, self._open_store, self._open_spread):
+            for step in (self._open_index, self._note_index, self._open_store, self._open_spread):
                 while not await self._try(step(stack)):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_S if self._start_problem else 0)
             self._started = True
@@ -133,29 +143,46 @@ class _Gateway:
             self._start_problem = problem
 
     async def _open_index(self, _: AsyncExitStack) -> None:
+        """The anchor records the ID of an external index, because a URL can name any database."""
+        known = read_index_id(self._volume) if self._is_anchor else ""
+        if self._is_anchor and self._service.new and not known:
+            known = record_index_id(self._volume, schema.new_id())
+        self._index.expected_id = known
         await self._index.open(_OPEN_S, create=self._service.new)
+
+    async def _note_index(self, _: AsyncExitStack) -> None:
+        """An adopted store learns the ID at its first start."""
+        if self._is_anchor and not self._index.expected_id:
+            record_index_id(self._volume, self._index.store_id)
 
     async def _open_store(self, stack: AsyncExitStack) -> None:
         config = plan.store_config(self._service.config)
         opening = gateway.assemble(self._options, self._index, config)
-        self._store = store = await stack.enter_async_context(opening)
-        store.configure(plan.store_config(self._service.config))  # it may have changed meanwhile
+        self._store = self._client_store = store = await stack.enter_async_context(opening)
         holds_index = not (self._service.set_id or self._service.index_url)
+        if not holds_index:  # otherwise the heartbeat is a write to this volume
+            index = LeasedIndex(self._index, Lease(self._volume, self._options.wait_s))
+            self._client_store = Store(self._options, index, store.sets)
+        self._configure()  # the settings may have changed meanwhile
         self._monitor = monitor = Monitor(store, self._volume, holds_index=holds_index)
         await stack.enter_async_context(gateway.running(monitor.jobs(_POLL_S)))
         for listener in self._s3:
-            server = monitor.count_requests(create_server(store))
+            server = monitor.count_requests(create_server(self._client_store))
             front = serve_http(server, listener, self._s3_tls, _STOP_WAIT_S)
             await stack.enter_async_context(front)
 
+    def _configure(self) -> None:
+        for store in filter(None, (self._store, self._client_store)):
+            store.configure(plan.store_config(self._service.config))
+
     async def _open_spread(self, stack: AsyncExitStack) -> None:
-        if self._service.spread is None or self._store is None:
+        if self._service.spread is None or self._store is None or self._client_store is None:
             return
         options = plan.spread_options(self._service.spread)
         await prepare_bucket(self._store, options)
         fronts: list[AbstractAsyncContextManager[None]] = []
         for rpc, http in zip(self._rpc, self._http, strict=True):
-            operations = Operations(self._store, options, sockets.address_of(http))
+            operations = Operations(self._client_store, options, sockets.address_of(http))
             fronts.append(serve_http(create_http_server(operations), http, None, _STOP_WAIT_S))
             fronts.append(serve_rpc(operations, rpc, _STOP_WAIT_S))
         for front in fronts:
@@ -170,8 +197,7 @@ class _Gateway:
         try:
             old, self._service = self._service, read_settings(self._directory).service
             self._index.move(plan.index_url(self._service))
-            if self._store:
-                self._store.configure(plan.store_config(self._service.config))
+            self._configure()
             if self._s3_tls and self._service.s3_identity not in (None, old.s3_identity):
                 self._s3_tls = self._load_s3_identity()
         except ConfigError as error:

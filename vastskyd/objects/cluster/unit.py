@@ -4,12 +4,15 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
 from vastskyd.model.protocol.object_units import SETTINGS_FILE, UnitSettings
 from vastskyd.objects.errors import ConfigError, StoreError
-from vastskyd.objects.program.directory import lock_directory
+from vastskyd.objects.program.directory import lock_directory, sync_directory
+
+_INDEX_ID_FILE: Final = "index-id"
 
 
 def read_settings(directory: Path) -> UnitSettings:
@@ -30,6 +33,29 @@ def lock_volume(settings: UnitSettings, *, require_mount: bool) -> Path:
     volume = mounted_volume(settings, require_mount=require_mount)
     lock_directory(volume)
     return volume
+
+
+def read_index_id(volume: Path) -> str:
+    """Returns the ID of the store's external index, or an empty text if none is recorded."""
+    try:
+        return (volume / _INDEX_ID_FILE).read_text(errors="replace").strip()
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        raise ConfigError(f"cannot read {volume / _INDEX_ID_FILE}: {error.strerror}") from error
+
+
+def record_index_id(volume: Path, store_id: str) -> str:
+    temporary = volume / f"{_INDEX_ID_FILE}.new"
+    try:
+        with temporary.open("w") as file:
+            print(store_id, file=file, flush=True)
+            os.fsync(file.fileno())
+        temporary.rename(volume / _INDEX_ID_FILE)
+        sync_directory(volume)
+    except OSError as error:
+        raise ConfigError(f"cannot write to {volume}: {error.strerror}") from error
+    return store_id
 
 
 @contextmanager

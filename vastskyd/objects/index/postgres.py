@@ -137,6 +137,8 @@ class PostgresDatabase:
     def __init__(self, url: str, wait_s: float, tls: ssl.SSLContext | None = None) -> None:
         """An empty URL means that the server's address is not known yet."""
         self.store_id = ""
+        self.expected_id = ""
+        """If it is set before `open`, a new index gets this ID, and any other is refused."""
         self._may_create = False
         self._url = url
         self._tls = tls
@@ -242,8 +244,8 @@ class PostgresDatabase:
         if not self.store_id:
             await self._create(session)
         store_id = await schema.identify(session)
-        if self.store_id not in ("", store_id):
-            raise ConfigError("The database now holds the index of another store.")
+        if (self.store_id or self.expected_id) not in ("", store_id):
+            raise ConfigError("The database holds the index of another store.")
         self.store_id = store_id
 
     async def _create(self, session: _Session) -> None:
@@ -260,7 +262,7 @@ class PostgresDatabase:
             await session.script("CREATE SCHEMA vastsky_objects")
         if not any(tables):
             await session.script(_ENTRY_END)
-            await schema.create(session, _DIALECT)
+            await schema.create(session, _DIALECT, self.expected_id)
         await session.script("COMMIT")
 
     def _drop(self, session: _Session) -> None:

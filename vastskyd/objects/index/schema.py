@@ -43,10 +43,14 @@ CREATE INDEX deletions_by_time ON deletions (set_id, queued_ms)
 """
 
 
-async def create(session: Session, dialect: Mapping[str, str]) -> None:
+def new_id() -> str:
+    return secrets.token_hex(16)
+
+
+async def create(session: Session, dialect: Mapping[str, str], store_id: str = "") -> None:
     for statement in _TABLES.format_map(dialect).split(";"):
         await session.run(statement)
-    await session.run("INSERT INTO store VALUES ($1, $2, 0)", secrets.token_hex(16), VERSION)
+    await session.run("INSERT INTO store VALUES ($1, $2, 0)", store_id or new_id(), VERSION)
 
 
 async def identify(session: Session) -> str:

@@ -142,8 +142,11 @@ class SetTable:
     def racks(self, set_ids: Collection[int]) -> set[str]:
         return {config.rack for set_id in set_ids if (config := self.config(set_id))}
 
+    def writable_racks(self) -> set[str]:
+        return {each.rack for each in placement.writable(self._configs.values())}
+
     def check_locations(self, locations: int) -> None:
-        racks = len({each.rack for each in placement.writable(self._configs.values())})
+        racks = len(self.writable_racks())
         if not racks:
             raise NoSpaceError("No set accepts new files.")
         if racks < locations:
@@ -174,6 +177,8 @@ class SetTable:
                 self._report_success(chosen.id)
                 return chosen.id, name, sink
             offline = [each for each in errors.values() if isinstance(each, UnavailableError)]
+            if not errors:
+                raise NoSpaceError("No set in another rack accepts new files.")
             if not offline:
                 raise NoSpaceError("No eligible set has free space.")
             if time.monotonic() >= deadline_s:

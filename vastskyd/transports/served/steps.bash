@@ -298,7 +298,11 @@ address_start() {
     find_interface
     printf '%s\n' "$INTERFACE" >"$SETTINGS/announced"
     if [[ -z $IN_NAMESPACE ]]; then
-        must "add the address" ip address replace "$ADDRESS" dev "$INTERFACE"
+        # A former head may still have it. Unless an IPv6 address is deprecated, the host's own
+        # connections can originate from it (RFC 6724, rule 3), and break when it moves.
+        local flags=()
+        [[ $ADDRESS != *:* ]] || flags=(nodad preferred_lft 0)
+        must "add the address" ip address replace "$ADDRESS" dev "$INTERFACE" "${flags[@]}"
         # Without arping the neighbours notice the move within half a minute.
         ! command -v arping >/dev/null || arping -q -U -c 2 -I "$INTERFACE" "${ADDRESS%/*}" || true
         return
