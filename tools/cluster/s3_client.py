@@ -8,6 +8,7 @@ import json
 import os
 import random
 import select
+import signal
 import subprocess
 import sys
 import time
@@ -38,6 +39,12 @@ _UNREACHABLE = (
 def content(key: str, number: int) -> bytes:
     generator = random.Random(f"{key} {number}")
     return generator.randbytes(_SIZES[number % len(_SIZES)])
+
+
+def presigned_get(url: str, key_id: str, secret: str, key: str) -> str:
+    session = boto3.Session(key_id, secret, region_name="us-east-1")
+    s3 = session.client("s3", endpoint_url=url, config=Config(signature_version="s3v4"))
+    return str(s3.generate_presigned_url("get_object", {"Bucket": BUCKET, "Key": key}))
 
 
 class Verifier:
@@ -137,6 +144,14 @@ class Client:
         summary = self._process.stdout.readline()
         require(bool(summary), "the S3 client has failed; see its traceback")
         return dict(json.loads(summary))
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
 
 @contextmanager

@@ -10,7 +10,7 @@ import pytest
 
 from tools.cluster.cluster import Cluster, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts
-from tools.cluster.s3_client import BUCKET, Client, verifying_client
+from tools.cluster.s3_client import BUCKET, Client, presigned_get, verifying_client
 from tools.lab.guest import Disk
 from tools.lab.lab import Lab
 from vastskyd.model.api import views
@@ -34,10 +34,19 @@ ip -oneline address show to {ADDRESS}
 pgrep -a -u vastsky-objects
 true
 """
+GET = """\
+import ssl, sys, urllib.request
+context = ssl.create_default_context(cafile="/root/ca")
+try:
+    print(urllib.request.urlopen(sys.argv[1], timeout=40, context=context).status)
+except OSError as error:
+    print(getattr(error, "code", "no answer"))
+"""
 
 
 class Site(Cluster):
     access: views.StoreAccess
+    ca_file: Path
     client: Client
     own_server: str
 
@@ -61,8 +70,12 @@ class Site(Cluster):
     def gateway_runs(self, head: str) -> str:
         return self[head].run("systemctl show -P InvocationID 'vastsky-gateway@*'").stdout
 
-    def restore(self, head: str) -> None:
-        self.power_on(head)
+    def status_of_get(self, head: str, url: str) -> str:
+        self[head].put("/root/ca", self.access.store.ca_certificate.encode())
+        self[head].put("/root/get.py", GET.encode())
+        return self[head].run(f"python3 /root/get.py '{url}'", 120).stdout.strip()
+
+    def wait_until_healthy(self) -> None:
         self.online(180)
         for part in (self.store().index, *self.store().sets):
             self.healthy(part.volume, limit_s=300)
@@ -85,7 +98,7 @@ def site(debs: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory) -> It
             f" --head {INDEX_HEAD} --standby {SET_HEAD}"
         )
         made.access = access = hosts.ask(views.StoreAccess, create, timeout_s=JOB_S)
-        ca_file = tmp_path_factory.mktemp("objects") / "ca.pem"
+        made.ca_file = ca_file = tmp_path_factory.mktemp("objects") / "ca.pem"
         ca_file.write_text(access.store.ca_certificate)
         arguments = (access.store.endpoint, str(ca_file), access.key_id, access.secret)
         with verifying_client(lab.segments.reach("A"), *arguments) as made.client:
@@ -124,7 +137,8 @@ def test_a_sets_head_loses_power(site: Site) -> None:
     site.wait_until_served(INDEX_HEAD, INDEX_HEAD, MANAGER)
     print(f"after the loss of a set's head: {site.client.check()}")
     assert site.gateway_runs(INDEX_HEAD) == runs
-    site.restore(SET_HEAD)
+    site.power_on(SET_HEAD)
+    site.wait_until_healthy()
 
 
 def test_the_head_of_the_index_loses_power(site: Site) -> None:
@@ -134,7 +148,22 @@ def test_the_head_of_the_index_loses_power(site: Site) -> None:
     site.wait_until_served(SET_HEAD, SET_HEAD, MANAGER)
     print(f"after the loss of the index's head: {site.client.check()}")
     assert site.gateway_runs(MANAGER) == runs
-    site.restore(INDEX_HEAD)
+    site.power_on(INDEX_HEAD)
+    site.wait_until_healthy()
+
+
+def test_an_isolated_head_of_the_index_does_not_answer_from_memory(site: Site) -> None:
+    access = site.access
+    url = presigned_get(site.store().sets[0].endpoint, access.key_id, access.secret, "first")
+    assert site.status_of_get(SET_HEAD, url) == "200"
+    for network in ("A", "B"):
+        site[SET_HEAD].cut_silently(network)
+    site.wait_until_served(INDEX_HEAD, INDEX_HEAD, MANAGER)
+    assert site.status_of_get(SET_HEAD, url) in ("503", "no answer")
+    for network in ("A", "B"):
+        site[SET_HEAD].restore(network)
+    site.wait_until_healthy()
+    print(f"after the isolation of the index's head: {site.client.check()}")
 
 
 def test_a_set_is_drained_and_removed(site: Site) -> None:
@@ -166,8 +195,23 @@ def test_the_store_is_a_backup_target(site: Site) -> None:
     host.run("cmp /dev/vastsky/data /dev/vastsky/restored", 120)
 
 
-def test_a_deleted_store_leaves_nothing(site: Site) -> None:
+def test_a_deleted_store_leaves_nothing_and_returns_from_its_backups(site: Site) -> None:
+    """The only target is the store itself, so its volumes are restored before it is deleted."""
     site.client.check()
-    site.ctl("objects delete media --yes", JOB_S)
-    for name in site.all:
-        assert site[name].run(LEFTOVERS).stdout == ""
+    with site.client.paused():
+        for volume in ("media-index", "media-set-2"):
+            site.ctl(f"backup create {volume}", JOB_S)
+        for volume in ("media-index", "media-set-2"):
+            site.ctl(f"backup restore {volume} old-{volume} --copies 1", JOB_S)
+        site.ctl("objects delete media --yes", JOB_S)
+        for name in site.all:
+            assert site[name].run(LEFTOVERS).stdout == ""
+        site.ctl(
+            f"objects adopt media --address {ADDRESS}/24 --head {SET_HEAD} --no-key"
+            " --index-volume old-media-index --set 2=old-media-set-2",
+            JOB_S,
+        )
+        key = f"--key-id {site.access.key_id} --secret-file /root/secret"
+        site.ctl(f"objects key add media admin {key}", JOB_S)
+        site.ca_file.write_text(site.ctl("objects ca media").stdout)
+    site.client.check()
