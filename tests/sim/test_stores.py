@@ -95,6 +95,7 @@ REFUSED = [
     ({"index_url": URL}, InvalidError, "no size"),
     (NO_INDEX | {"index_url": "postgresql://u:hunter2/x@db/o"}, InvalidError, "URL is not valid"),
     (NO_INDEX | {"index_url": "postgresql://[/o"}, InvalidError, "URL is not valid"),
+    (NO_INDEX | {"index_url": "postgresql://db:x/o"}, InvalidError, "URL is not valid"),
     ({"head": "n2"}, ConflictError, "n2 .* lacks postgresql"),
     ({"standby": ("n2",)}, ConflictError, "n2 .* lacks postgresql"),
 ]
@@ -262,8 +263,10 @@ def test_settings_reach_all_gateways() -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.do(new_store(head="n1", **NO_INDEX))
         await cluster.do(new_store("second", head="n1", address="192.0.2.21/24"))
-        with pytest.raises(ConflictError, match="media uses the index"):
-            await cluster.ask(new_store("third", address="192.0.2.22/24", **NO_INDEX))
+        for url in (URL, "postgres://other@DB.example.com:5432/objects"):
+            third = new_store("third", address="192.0.2.22/24", **NO_INDEX | {"index_url": url})
+            with pytest.raises(ConflictError, match="media uses the index"):
+                await cluster.ask(third)
         assert len({service.port for _, service in gateways(cluster).values()}) == 4
         assert len({service.authority for _, service in gateways(cluster).values()}) == 2
         await cluster.do(spread(at_name="v1"))

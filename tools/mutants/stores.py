@@ -58,6 +58,13 @@ MUTANTS = (
         f"{_FAILURES}::test_a_set_that_is_down_blocks_only_a_revocation",
     ),
     mutant(
+        "store-removed-set-has-a-gateway",
+        "a drained set is reopened, and then deleted with new files",
+        "vastskyd/manager/state/stores.py",
+        ("(settings.new or own.deleting)", "settings.new"),
+        "tests/sim/test_store_safety.py::test_a_removed_set_whose_mount_is_busy_has_no_gateway",
+    ),
+    mutant(
         "store-gateways-miss-a-failover",
         "gateways keep the former head of a set",
         "vastskyd/manager/derived/dependents.py",

@@ -24,7 +24,7 @@ def check_backups(context: PlanningContext, request: ChangeRequest) -> None:
     if volume is not None and volume.restoring:
         raise _being_restored(context, volume)
     if volume is not None and isinstance(request, DeleteVolume | DeleteShare):
-        _check_delete(context, volume)
+        check_not_backed_up(context, volume)
 
 
 def _being_restored(context: PlanningContext, volume: Volume) -> ConflictError:
@@ -40,7 +40,7 @@ def _being_restored(context: PlanningContext, volume: Volume) -> ConflictError:
     )
 
 
-def _check_delete(context: PlanningContext, volume: Volume) -> None:
+def check_not_backed_up(context: PlanningContext, volume: Volume) -> None:
     """A manual backup may be meant as the last one. A scheduled one ends with its volume."""
     for task in tasks_of(context, volume.id):
         if task.work.operation is Operation.BACK_UP and task.work.keep is None:

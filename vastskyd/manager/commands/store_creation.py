@@ -120,9 +120,10 @@ def check_locations(locations: int) -> int:
 
 
 def checked_url(context: PlanningContext, store: VolumeId, text: str) -> str:
-    shown = store_checks.shown_url(store_checks.index_url(text))
+    database = store_checks.database_of(store_checks.index_url(text))
     for other in all_stores(context.records):
-        if other.id != store and store_checks.shown_url(other.settings.index_url) == shown:
+        if other.id != store and store_checks.database_of(other.settings.index_url) == database:
+            shown = store_checks.shown_url(other.settings.index_url)
             raise ConflictError(
                 f"object store {other.name} uses the index {shown}", hint="use another database"
             )

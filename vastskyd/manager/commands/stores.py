@@ -4,6 +4,7 @@ import math
 
 import msgspec
 
+from vastskyd.manager.commands.backup_guards import check_not_backed_up
 from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.commands.service_checks import check_networks, checked_address
 from vastskyd.manager.commands.store_creation import changeable_store, check_locations, checked_url
@@ -86,6 +87,7 @@ def delete_store(context: PlanningContext, request: requests.DeleteStore) -> Job
     volumes = store.volumes(context.records)
     for volume in volumes:
         check_no_clones(context, volume)
+        check_not_backed_up(context, volume)
         if (head := head_of(volume)) is not None and not context.node_status[head].online:
             raise UnreachableError(
                 f"object store {store.name} cannot be deleted now: {head}, the head of volume"
@@ -197,6 +199,7 @@ def remove_set(context: PlanningContext, request: requests.RemoveStoreSet) -> Jo
     volume = context.records.volumes.get(old.volume)
     if volume is not None:
         check_no_clones(context, volume)
+        check_not_backed_up(context, volume)
     mount = volume and volume.serving and volume.serving.mount
     # Either flag shows that the set never got a file, but a database rebuild can revive one.
     is_empty = old.deleting or bool(old.joining and mount and mount.create)

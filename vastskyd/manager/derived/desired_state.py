@@ -259,7 +259,7 @@ def volume_spec(
         exposed=not attachment.mending,
         serving=_serving(context, head, volume),
         pool=_pool_spec(context, volume),
-        objects=None if volume.serving is None else object_service(context.records, volume),
+        objects=None if attachment.mending else object_service(context.records, volume),
     )
 
 

@@ -185,6 +185,12 @@ def store_problems(context: PlanningContext) -> Iterator[views.Problem]:
         elif state is views.StoreState.DEGRADED:
             message = f"{what} is degraded: {why}"
             yield problem("store-degraded", Severity.ERROR, store.index, message)
+        for each in () if store.settings.deleting else store.settings.sets:
+            if each.deleting and not context.running_jobs(JobKind.DRAIN, subject=each.volume):
+                again = f"vastskyctl objects set remove {store.name} {each.id}"
+                message = f"set {each.id} of {what} is partly deleted; repeat `{again}`"
+                volume = records.volumes.get(each.volume, store.index)
+                yield problem("store-degraded", Severity.ERROR, volume, message)
     for _, parts in sorted(records.indexes.store_parts.items()):
         for volume in (records.volumes[each] for each in sorted(parts)):
             if store_of(records, volume) is None:

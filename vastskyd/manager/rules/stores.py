@@ -7,8 +7,16 @@ examine all stores in each pass, because one volume's report can change another'
 from vastskyd.manager.rules.store_certificates import renew_certificate
 from vastskyd.manager.rules.store_removal import follow_removals
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.services import is_stopped, service_report, service_state
-from vastskyd.manager.state.store_status import awaited_volumes, current_report, is_configured
+from vastskyd.manager.state.leg_status import assembly_progress, volume_status
+from vastskyd.manager.state.services import is_stopped, service_report
+from vastskyd.manager.state.store_status import (
+    awaited_volumes,
+    current_report,
+    is_assembling,
+    is_configured,
+    part_state,
+    unrevoked_volumes,
+)
 from vastskyd.manager.state.stores import (
     Store,
     all_stores,
@@ -70,33 +78,37 @@ def _admit_sets(context: PlanningContext, store: Store) -> None:
         if not each.joining or volume is None or not is_configured(context, volume):
             continue
         awaited = awaited_volumes(context, store)
-        if not any(service_state(context, other) is ServiceState.SERVING for other in awaited):
+        if not any(_answers(context, other) for other in awaited):
             put_set(context, store, each, joining=False)
             message = f"set {each.id} of object store {store.name} is ready"
             context.event(Severity.INFO, "store-set-added", store.id, message)
             return  # `store` is outdated; the rules run again
 
 
+def _answers(context: PlanningContext, volume: Volume) -> bool:
+    return part_state(context, volume)[0] is ServiceState.SERVING
+
+
 def job_awaits(context: PlanningContext, job: Job, store: Store, volume: Volume) -> list[Volume]:
     """Returns the volumes that the job on `volume` waits for."""
-    awaited = awaited_volumes(context, store)
     if job.kind is JobKind.REVOKE:
-        return awaited
+        return unrevoked_volumes(context, store)
+    awaited = awaited_volumes(context, store)
     if volume.id == store.id:
         return [each for each in awaited if not _is_left_behind(context, store, each)]
     # Gateways that have failed must not delay a new set, which may be meant to replace them.
-    serving = [each for each in awaited if service_state(context, each) is ServiceState.SERVING]
+    serving = [each for each in awaited if _answers(context, each)]
     index = [each for each in awaited if each.id == store.id]
     return [*index, *([] if is_configured(context, volume) else [volume]), *serving]
 
 
 def _is_left_behind(context: PlanningContext, store: Store, volume: Volume) -> bool:
     """Returns whether the volume is that of a set that is down, which must not block a change."""
-    own, state = store.set_on(volume.id), service_state(context, volume)
+    own, state = store.set_on(volume.id), part_state(context, volume)[0]
     if state is ServiceState.FAILED and current_report(context, volume) is None:
         return False
     is_down = state in (ServiceState.FAILED, ServiceState.UNKNOWN, ServiceState.STALLED)
-    return own is not None and not own.joining and is_down
+    return own is not None and not own.joining and (is_down or is_assembling(context, volume))
 
 
 def _follow_job(context: PlanningContext, job: Job) -> None:
@@ -106,11 +118,12 @@ def _follow_job(context: PlanningContext, job: Job) -> None:
     own = None if store is None else store.set_on(VolumeId(job.subject))
     if volume is None or store is None or store.settings.deleting or (own and own.draining):
         raise ConflictError(f"{job.about} is being deleted")
-    if is_stopped(store.index) and not store.settings.new and own is None:
-        context.end_job(job, f"object store {store.name} is changed, but is stopped")
-        return
     awaited = job_awaits(context, job, store, volume)
-    if is_stopped(store.index) or (awaited and awaited[0].id == store.id):
+    # The gateways of the sets outlive the index's.
+    is_off = is_stopped(store.index) and not (job.kind is JobKind.REVOKE and awaited)
+    if is_off and not store.settings.new and own is None:
+        context.end_job(job, f"object store {store.name} is changed, but is stopped")
+    elif is_off or (awaited and awaited[0].id == store.id):
         _check_progress(context, job, store, store.index)  # the sets fail without it
     elif awaited:
         for each in awaited:
@@ -131,23 +144,25 @@ def _is_admitting(context: PlanningContext, store: Store) -> bool:
 
 def _check_progress(context: PlanningContext, job: Job, store: Store, volume: Volume) -> None:
     what, on = f"{part_name(store, volume)} of {store.name}", volume.user_attachment()
-    if is_stopped(volume):
+    if is_stopped(volume) and (on is None or job.kind is not JobKind.REVOKE):
         raise ConflictError(
             f"{what} is stopped: volume {volume.name} is detached",
             hint=f"to start it: `vastskyctl volume attach {volume.name} HEAD`",
         )
     if on is None:
         return
-    state, report = service_state(context, volume), current_report(context, volume)
+    state, report = part_state(context, volume)[0], current_report(context, volume)
     if state is ServiceState.FAILED and report is not None:
         raise DeviceError(
             f"{on.head} cannot serve {what}: {report.problem}",
             hint=f"the settings are stored, and {on.head} keeps trying; `vastskyctl objects show"
             f" {store.name}` shows the state",
         )
-    if service_report(context, volume) is not None and state is not ServiceState.STALLED:
+    is_idle = state in (ServiceState.STALLED, ServiceState.STOPPED)
+    if service_report(context, volume) and not (is_idle or is_assembling(context, volume)):
         return  # the head limits the time of its steps; checking a file system can take long
-    waited_s = context.job_waited_s(job, f"{volume.id} {on.epoch} {state}")
+    progress = assembly_progress(volume_status(context, volume))
+    waited_s = context.job_waited_s(job, f"{volume.id} {on.epoch} {state} {progress}")
     if waited_s >= context.policy.attach_timeout_s:
         raise UnreachableError(
             f"{what} is not available on {on.head}",

@@ -1,6 +1,7 @@
 """Derives the state of an object store from what its heads report."""
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import leg_statuses, volume_status
 from vastskyd.manager.state.services import (
     is_stopped,
     mount_problem,
@@ -12,12 +13,13 @@ from vastskyd.manager.state.stores import (
     head_of,
     object_service,
     part_name,
+    store_of,
     writable_locations,
 )
 from vastskyd.model.api.views import StoreState
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.state.reported_state import ServiceReport
+from vastskyd.model.state.reported_state import LegCondition, ServiceReport, VolumeCondition
 
 
 def current_report(context: PlanningContext, volume: Volume) -> ServiceReport | None:
@@ -39,6 +41,12 @@ def is_configured(context: PlanningContext, volume: Volume) -> bool:
     return report is not None and report.configured
 
 
+def _is_adopted(volume: Volume | None) -> bool:
+    """Returns whether the volume came with its files."""
+    mount = volume.serving.mount if volume and volume.serving else None
+    return mount is not None and not (mount.create or mount.created)
+
+
 def awaited_volumes(context: PlanningContext, store: Store) -> list[Volume]:
     """Returns the volumes whose gateways have yet to apply the store's settings, the index first.
     Stopped ones get the settings when they start. A new set counts only if writes need it."""
@@ -49,10 +57,37 @@ def awaited_volumes(context: PlanningContext, store: Store) -> list[Volume]:
         own = store.set_on(volume.id)
         if own is None:
             return settings.new or not is_stopped(volume)
-        return not own.deleting and (needs_sets if own.joining else not is_stopped(volume))
+        is_new = own.joining and not _is_adopted(volume)
+        return not own.deleting and (needs_sets if is_new else not is_stopped(volume))
 
     volumes = filter(counts, store.volumes(context.records))
     return [volume for volume in volumes if not is_configured(context, volume)]
+
+
+def is_assembling(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume's head is reachable, but has no device for it yet."""
+    status, report = volume_status(context, volume), service_report(context, volume)
+    if status is None or report is None or report.mounted:
+        return False
+    return status.condition is VolumeCondition.ASSEMBLING
+
+
+def unrevoked_volumes(context: PlanningContext, store: Store) -> list[Volume]:
+    """Returns the volumes whose gateways may still grant former access, the index first. That
+    includes those that were told to stop, until their heads have confirmed it."""
+    lacks_index = is_stopped(store.index) and not store.settings.index_url
+
+    def may_grant(volume: Volume) -> bool:
+        mount = volume.serving and volume.serving.mount
+        if volume.user_attachment() is None or not mount or mount.create:
+            return False
+        if volume.id != store.id and (store.settings.new or is_assembling(context, volume)):
+            return False
+        if lacks_index or object_service(context.records, volume) is None:
+            return current_report(context, volume) is None  # it cannot become ready
+        return not is_configured(context, volume)
+
+    return list(filter(may_grant, store.volumes(context.records)))
 
 
 def part_state(context: PlanningContext, volume: Volume) -> tuple[ServiceState, str]:
@@ -60,8 +95,19 @@ def part_state(context: PlanningContext, volume: Volume) -> tuple[ServiceState, 
     if volume.state is VolumeState.CREATING:
         return ServiceState.STARTING, "its volume is being created"
     state, head = service_state(context, volume), head_of(volume)
+    store, status = store_of(context.records, volume), volume_status(context, volume)
+    own = None if store is None else store.set_on(volume.id)
+    if own is not None and own.deleting:
+        return ServiceState.STOPPED, "it is being deleted"
     if is_stopped(volume):
-        return ServiceState.STOPPED, f"volume {volume.name} is detached"
+        being = "being " if head else ""
+        return ServiceState.STOPPED, f"volume {volume.name} is {being}detached"
+    if status is not None and status.message and is_assembling(context, volume):
+        return ServiceState.STARTING, f"it is starting on {head}: {status.message}"
+    # A head reports a stall only by withdrawing an address, and a set has none.
+    legs = leg_statuses(context, volume).values() if own and state is ServiceState.SERVING else ()
+    if any(leg.condition is LegCondition.HELD for leg in legs):
+        state = ServiceState.STALLED
     if problem := mount_problem(context, volume):
         return ServiceState.FAILED, f"on {head}: {problem}"
     return state, {
@@ -85,6 +131,7 @@ def store_state(context: PlanningContext, store: Store) -> tuple[StoreState, str
         return states.get(state, StoreState.FAILED), f"{part_name(store, store.index)}: {why}"
     starting: list[str] = []
     failed: list[str] = []
+    lacks_files = False
     for each in settings.sets:
         volume = context.records.volumes.get(each.volume)
         state, why = MISSING if volume is None else part_state(context, volume)
@@ -92,9 +139,10 @@ def store_state(context: PlanningContext, store: Store) -> tuple[StoreState, str
             continue
         is_new = each.joining and state is ServiceState.STARTING
         (starting if is_new else failed).append(f"set {each.id}: {why}")
+        lacks_files |= _is_adopted(volume)
     if failed:
         return StoreState.DEGRADED, "; ".join(failed)
-    if len(writable_locations(settings.sets)) >= settings.locations:
+    if len(writable_locations(settings.sets)) >= settings.locations and not lacks_files:
         return StoreState.SERVING, ""
     if any(each.joining for each in settings.sets):
         return StoreState.STARTING, "; ".join(starting) or "its sets are starting"

@@ -117,7 +117,8 @@ def object_service(records: ClusterState, volume: Volume) -> ObjectService | Non
     if part is None or store is None:
         return None
     settings, own = store.settings, store.set_on(volume.id)
-    if own is not None and settings.new:
+    # A gateway that does not find its set among the draining ones reopens it in the index.
+    if own is not None and (settings.new or own.deleting):
         return None
     s3_port, rpc_port, http_port = client_ports(volume, part)
     return ObjectService(

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from vastskyd.model.cluster.stores import WEIGHT_MAX
 from vastskyd.model.errors import InvalidError
@@ -78,6 +78,8 @@ def index_url(text: str) -> str:
     try:
         parts = urlsplit(text)
         is_valid = parts.scheme in ("postgresql", "postgres") and bool(parts.hostname)
+        ports = re.findall(r":([^],:]*)(?:,|\Z)", parts.netloc.rpartition("@")[2])
+        is_valid &= all(port.isdigit() and 0 < int(port) < 2**16 for port in ports)
     except ValueError:
         is_valid = False
     is_plain = text.isascii() and text.isprintable() and " " not in text
@@ -93,6 +95,17 @@ def index_url(text: str) -> str:
             " characters",
         )
     return text
+
+
+def database_of(url: str) -> tuple[str, str]:
+    """Returns the server and the database, which is named after the user by default.
+
+    >>> {database_of(each) for each in ("postgres://u@DB:5432/o", "postgresql://o:secret@db")}
+    {('db', 'o')}
+    """
+    parts = urlsplit(url)
+    server = parts.netloc.rpartition("@")[2].lower().removesuffix(":5432")
+    return server, unquote(parts.path.removeprefix("/") or parts.username or "")
 
 
 def shown_url(url: str) -> str:

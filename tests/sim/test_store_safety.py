@@ -1,0 +1,170 @@
+"""Tests that the jobs and the status of an object store are true while its parts are down."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.backups import add_target
+from tests.sim.cluster import SimCluster
+from tests.sim.stores import (
+    gateways,
+    new_key,
+    new_set,
+    new_store,
+    removal,
+    simulate,
+    store_view,
+    until_state,
+)
+from tests.sim.test_store_failures import REVOKE, problems
+from tests.sim.test_stores import NO_INDEX
+from vastskyd.head.volume_server import VolumeServer
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.object_services import ObjectService
+from vastskyd.model.errors import BusyError, DeviceError, UnreachableError
+from vastskyd.model.state.desired_state import VolumeSpec
+from vastskyd.model.units import GIB
+from vastskyd.simulator.kernel.gateways import FakeGateways
+
+pytestmark = pytest.mark.long
+
+
+async def ended(cluster: SimCluster, request: requests.ChangeRequest) -> Job:
+    async with asyncio.timeout(300):
+        return await cluster.job(await cluster.start_job(request))
+
+
+def keys_of(cluster: SimCluster, volume: str) -> list[str]:
+    return [key.name for key in gateways(cluster)[volume][1].config.keys]
+
+
+@pytest.mark.parametrize("stopped", ["set is removed", "set is detached", "index", "anchor"])
+def test_a_revocation_fails_while_a_gateway_that_should_have_stopped_has_the_key(stopped) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n1", **NO_INDEX if stopped == "anchor" else {}))
+        await cluster.do(new_set(head="n3", standby=()))
+        for name in ("alice", "bob"):
+            await cluster.do(new_key(name))
+        cluster.world.kill_daemon("n3", down_s=3600)
+        volume = "media-set-2" if stopped.startswith("set") else "media-index"
+        is_removed = stopped == "set is removed"
+        await ended(
+            cluster, removal(2, force=True) if is_removed else requests.DetachVolume(volume=volume)
+        )
+        job = await ended(cluster, REVOKE)
+        assert "alice" in keys_of(cluster, "media-set-2")
+        assert (job.error_code, "set 2" in job.message) == (UnreachableError.code, True)
+        cluster.world.start_again("n3")
+        await cluster.until("the host is back", 60, cluster._all_online)
+        await cluster.do(requests.RemoveStoreKey(store="media", name="bob"))
+
+    simulate(body)
+
+
+def test_a_removed_set_whose_mount_is_busy_has_no_gateway() -> None:
+    """It would reopen the set in the index, and the next attempt deletes it without a drain."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n1"))
+        await cluster.do(new_key())
+        await cluster.do(new_set(head="n3"))
+        steps = cluster.world.hosts["n3"].kernel.steps[cluster.state_of("media-set-2").id]
+        steps.programs.append("bash")
+        assert (await ended(cluster, removal(2))).state is JobState.FAILED
+        await asyncio.sleep(30)
+        assert "media-set-2" not in gateways(cluster)
+        assert "objects set remove media 2" in (await problems(cluster))["store-degraded"]
+        assert (await store_view(cluster)).sets[1].state == "stopped"
+        await cluster.do(REVOKE)
+        cluster.world.hosts["n3"].kernel.steps[cluster.state_of("media-set-2").id].programs.clear()
+        await cluster.do(removal(2))
+        assert not await problems(cluster)
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("reboots", [False, True])
+def test_a_set_without_its_disks_is_reported_and_delays_no_change(reboots: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n1", copies=3))
+        await cluster.do(new_set(head="n2", standby=(), copies=1))
+        cluster.world.power_cut("n3")
+        if reboots:
+            cluster.world.power_cut("n2")
+            await asyncio.sleep(5)
+            cluster.power_on("n2")
+        await asyncio.sleep(40)
+        view = await until_state(cluster, "degraded", 1)
+        assert ("not assembled" if reboots else "writes on n2 wait") in view.message
+        assert "has not reached set 2" in (await cluster.do(new_key(), 10)).message
+        await cluster.do(new_set(head="n1"), 20)
+        assert (await ended(cluster, REVOKE)).state == ("done" if reboots else "failed")
+
+    simulate(body)
+
+
+def test_a_job_fails_if_the_index_cannot_be_assembled() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2", standby=()))
+        cluster.world.network.cut_data("n1", "n2", 0)
+        for host in ("n2", "n3"):
+            cluster.world.power_cut(host)
+        await asyncio.sleep(5)
+        cluster.power_on("n2")
+        await asyncio.sleep(20)
+        assert "the index: it is starting on n2: " in (await store_view(cluster)).message
+        assert (await ended(cluster, new_key())).error_code == UnreachableError.code
+
+    simulate(body)
+
+
+def test_an_adoption_waits_for_every_set(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Unlike a new set, an adopted one has objects."""
+
+    async def without_second_set(gateways: FakeGateways, service: ObjectService) -> None:
+        if service.set_id == 2:
+            await asyncio.sleep(20)
+            raise DeviceError("it belongs to another set")
+        await wait(gateways, service)
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store())
+        for volume, name in (("media-index", "i"), ("media-set-1", "a"), ("media-set-1", "b")):
+            await cluster.do(requests.CloneVolume(volume=volume, name=name))
+        monkeypatch.setattr(FakeGateways, "wait_for_index", without_second_set)
+        sets = ("1=a", "2=b")
+        job = await cluster.start_job(
+            requests.AdoptStore(name="copy", address="192.0.2.21/24", index="i", sets=sets)
+        )
+        await asyncio.sleep(15)
+        assert (await store_view(cluster, "copy")).state == "starting"
+        assert "set 2 of copy: it belongs to another set" in (await cluster.job(job)).message
+
+    wait = FakeGateways.wait_for_index
+    simulate(body, disk_bytes=2 * GIB)
+
+
+def test_a_backup_of_a_stopped_store_blocks_its_deletion_and_needs_no_secrets(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    readers: list[VolumeSpec] = []
+
+    def noted(server: VolumeServer, desired, *rest) -> None:
+        readers.extend(each for each in desired.volumes if not each.exposed)
+        look(server, desired, *rest)
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store())
+        await add_target(cluster)
+        await cluster.detach("media-set-1")
+        job = await cluster.start_job(requests.CreateBackup(volume="media-set-1"))
+        for request in (requests.DeleteStore(store="media"), removal(1, force=True)):
+            with pytest.raises(BusyError, match="is being backed up"):
+                await cluster.ask(request)
+        assert (await cluster.job(job)).state is JobState.DONE
+        assert {each.objects for each in readers} == {None}
+
+    look = VolumeServer.look
+    monkeypatch.setattr(VolumeServer, "look", noted)
+    simulate(body)
