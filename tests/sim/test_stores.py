@@ -217,7 +217,9 @@ def test_a_drain_is_cancelled_and_a_detached_set_needs_force() -> None:
         with pytest.raises(ConflictError, match="detached"):
             await cluster.ask(removal(1))
         await cluster.do(removal(1, force=True))
-        await until_state(cluster, "serving")
+        await asyncio.sleep(10)
+        view = await until_state(cluster, "serving")
+        assert view.message == "some objects have files in set 1, which the store lacks"
 
     simulate(body)
 

@@ -118,6 +118,7 @@ class VolumeServices:
             clients=self._clients,
             objects=self._goal.objects,
             configured=is_configured,
+            lost_sets=self._status.gateway.lost_sets if self._status.gateway else (),
             lacks_space=lacks_space(served, self._status.gateway),
             undrained_bytes=drain.stored_bytes,
             drained=drain.drained,

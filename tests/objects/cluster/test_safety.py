@@ -1,4 +1,4 @@
-"""Gateways that must not answer: on a fenced volume, or on another store's database."""
+"""Gateways on a fenced volume, on another store's database, or without one of their sets."""
 
 import asyncio
 import os
@@ -7,6 +7,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.objects.cluster.units import Volume
+from tests.objects.gateways import SMALL, payload
 from tests.waiting import block_until
 from vastskyd.model.errors import DeviceError
 from vastskyd.objects.cluster import lease
@@ -67,3 +68,17 @@ def test_the_database_of_another_store_is_refused(site, postgres):
     restart(adopted)
     with pytest.raises(DeviceError, match="index of another store"):
         restart(adopted, index_url=other)
+
+
+@pytest.mark.long
+def test_a_set_that_the_store_lacks_is_reported_while_it_has_files(site):
+    site.create()
+    own, client = site.add_set(1), site.index.client()
+    client.create_bucket(Bucket="bucket")
+    client.put_object(Bucket="bucket", Key="a", Body=payload(SMALL))
+    own.kill("gateway")
+    del site.routes[1]
+    site.publish()
+    block_until(lambda: site.index.ask().report.lost_sets == (1,))
+    client.delete_object(Bucket="bucket", Key="a")
+    block_until(lambda: not site.index.ask().report.lost_sets)

@@ -46,7 +46,7 @@ def store_view(context: PlanningContext, store: Store) -> views.StoreView:
         id=store.id,
         name=store.name,
         state=state,
-        message=message or next(notes, ""),
+        message=message or _lost_sets_note(context, store) or next(notes, ""),
         address=store.address,
         endpoint=index.endpoint,
         dns_names=settings.dns_names,
@@ -70,6 +70,13 @@ def store_view(context: PlanningContext, store: Store) -> views.StoreView:
         ),
         spread=_spread_view(context, store),
     )
+
+
+def _lost_sets_note(context: PlanningContext, store: Store) -> str:
+    """Not a problem in the cluster's status, because a forced removal accepts this loss."""
+    report = service_report(context, store.index)
+    lost = ", ".join(f"set {each}" for each in (report.lost_sets if report else ()))
+    return lost and f"some objects have files in {lost}, which the store lacks"
 
 
 def _part_view(

@@ -129,6 +129,8 @@ class GatewayReport(SparseRecord):
     size_bytes: int = 0
     free_bytes: int = 0
     """Of the file system."""
+    lost_sets: tuple[int, ...] = ()
+    """From the index volume: the sets that have files in the index, but are not in the store."""
     drained: bool = False
     """Whether the set is draining and empty, and the index refuses new files for it."""
     drain_problem: str = ""

@@ -232,6 +232,8 @@ class ServiceReport(SparseRecord):
     """The digest of the gateway's settings that the report refers to; empty without a gateway."""
     configured: bool = False
     """Whether the gateway has applied them. It stays `ready` while it does."""
+    lost_sets: tuple[int, ...] = ()
+    """The sets that an object store lacks, although its index lists files in them."""
     lacks_space: bool = False
     """Whether the gateway's volume is nearly full."""
     undrained_bytes: int = 0

@@ -8,7 +8,7 @@ from typing import Final
 
 from aiohttp import web
 
-from vastskyd.model.cluster.object_services import GatewayReport
+from vastskyd.model.cluster.object_services import SETS_MAX, GatewayReport
 from vastskyd.objects.gateway import Job
 from vastskyd.objects.index import files, sets
 from vastskyd.objects.sets.local import LocalSet
@@ -33,12 +33,15 @@ class Monitor:
         self._recorded_space: bool | None = None
         # Whether the index refuses files for the set; None if that is unknown.
         self._closed: bool | None = None
+        self._lost_sets: tuple[int, ...] = ()
 
     def jobs(self, interval_s: float) -> list[Job]:
         jobs: list[Job] = [("Measuring the volume", self._measure, interval_s)]
         if own := self._own:
             jobs.append(("Counting", lambda: self._count(own), interval_s))
             jobs.append(("Closing", lambda: self._close_if_drained(own), interval_s))
+        else:
+            jobs.append(("Finding lost sets", self._find_lost_sets, interval_s))
         return jobs
 
     def count_requests(self, server: web.Server) -> web.Server:
@@ -77,6 +80,10 @@ class Monitor:
         pause_s = min((time.monotonic() - started_s) / _COUNT_SHARE, 1 + items / 2000)
         self._count_at_s = started_s + pause_s
 
+    async def _find_lost_sets(self) -> None:
+        listed = {each.id for each in self._store.config.sets}
+        self._lost_sets = (await self._store.index.read(sets.unlisted, listed))[:SETS_MAX]
+
     def _is_draining(self, own: LocalSet) -> bool:
         config = self._store.sets.config(own.id)
         return config is not None and config.draining
@@ -103,6 +110,7 @@ class Monitor:
             stored_bytes=stored_bytes,
             size_bytes=self._space[0],
             free_bytes=self._space[1],
+            lost_sets=self._lost_sets,
             drained=drained,
             drain_problem=self._store.problems.get("Drain", "") if draining and not drained else "",
             set_reads=accesses["reads"],

@@ -22,6 +22,16 @@ async def is_unused(session: Session, set_id: int) -> bool:
     return not known or await _is_closed(session, set_id)
 
 
+async def unlisted(session: Session, listed: Collection[int]) -> tuple[int, ...]:
+    """Returns the other sets that have files."""
+    found = []
+    for (set_id,) in await session.run("SELECT id FROM sets ORDER BY id"):
+        sql = "SELECT 1 FROM files WHERE set_id = $1 LIMIT 1"
+        if set_id not in listed and await session.run(sql, set_id):
+            found.append(int(set_id))
+    return tuple(found)
+
+
 async def claim(session: Session, set_id: int, token: int) -> None:
     """Records the directory that is to become the set, unless another one has claimed the ID.
     The token 0 stands for an existing root."""

@@ -115,12 +115,16 @@ class FakeGateways:
         elif not (problem := self._move_one(service)) and not index.files(own):
             index.closed.add(own)
         files = index.files(own)
+        used = {n for found in index.versions.values() for each in found for n in each.sets}
         stored_bytes = sum(each.size_bytes for each in files)
         return GatewayReport(
             items=len(files),
             stored_bytes=stored_bytes,
             size_bytes=size_bytes,
             free_bytes=size_bytes - stored_bytes,
+            lost_sets=()
+            if own
+            else tuple(sorted(used - {each.id for each in service.config.sets})),
             drained=is_draining and not (files or problem),
             drain_problem=problem if is_draining else "",
             set_writes=len(files),
