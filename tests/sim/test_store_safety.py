@@ -168,3 +168,24 @@ def test_a_backup_of_a_stopped_store_blocks_its_deletion_and_needs_no_secrets(
     look = VolumeServer.look
     monkeypatch.setattr(VolumeServer, "look", noted)
     simulate(body)
+
+
+def test_scheduled_backups_of_a_store_take_their_snapshots_on_time() -> None:
+    """A set's snapshot is useless unless it is from the hour after the index's."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2"))
+        for _ in range(2):
+            await cluster.do(new_set(head="n2"))
+        target = await add_target(cluster)
+        target.grain_s = 600.0
+        names = list(gateways(cluster))
+        for name in names:
+            assert await cluster.checker.write("n2", name, 0)
+        for name in names:
+            await cluster.ask(requests.SetBackupSchedule(volume=name, every_s=86400))
+        await asyncio.sleep(45)
+        assert not target.backups
+        assert all(cluster.state_of(name).pool for name in names)
+
+    simulate(body, disk_bytes=2 * GIB)

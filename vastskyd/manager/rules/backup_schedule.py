@@ -10,6 +10,7 @@ from vastskyd.manager.rules.detached_repair import RepairCheck
 from vastskyd.manager.state.backup_times import is_ahead, is_due, next_time_s
 from vastskyd.manager.state.backups import backup_in_progress, put_plan
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.stores import part_of
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Operation
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
@@ -43,8 +44,10 @@ def start_due_backups(context: PlanningContext) -> None:
     for _, volume_id, target, plan, schedule in sorted(due):
         volume = context.records.volumes[volume_id]
         head = _head_of(volume)
+        # The snapshots of an object store's volumes are consistent only in order, within an hour.
+        has_place = part_of(volume) or started[head] < (_PER_HEAD if head else _DETACHED_MAX)
         if (
-            started[head] < (_PER_HEAD if head else _DETACHED_MAX)
+            has_place
             and _is_readable(context, volume, head)
             and backup_in_progress(context, volume_id, target) is None
             and not _is_starting(context)
