@@ -3,7 +3,7 @@
 import io
 import re
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -46,7 +46,6 @@ from vastskyd.backups.values import (
     VolumeInfo,
 )
 from vastskyd.backups.view import View, open_view
-from vastskyd.backups.write_behind import Write, write_behind
 from vastskyd.model.backup_access import BackupAccess, check_access, target_kind
 from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.errors import (
@@ -266,15 +265,17 @@ class Target:
             run.finish()
         return [each for each in self.backups(volume_id) if each.id[:8] in damaged]
 
-    def restore(self, backup: Backup, write: Write, progress: Progress | None = None) -> None:
-        """Passes the backup's data to `write` with its offsets, in ascending order and in another
-        thread. Zeros are skipped, so the destination must read as zeros beforehand."""
+    def restore(
+        self, backup: Backup, write: Callable[[int, bytes], None], progress: Progress | None = None
+    ) -> None:
+        """Passes the backup's data to `write` with its offsets, in ascending order. Zeros are
+        skipped, so the destination must read as zeros beforehand."""
         repository = self._repository(backup.volume_id)
         report = progress or _ignore_progress
 
         def dump(options: Sequence[str]) -> None:
             command = ("dump", *options, backup.id, "/")
-            with write_behind(write) as enqueue, repository.start(*command) as run:
+            with repository.start(*command) as run:
                 reader = io.BufferedReader(run)
                 done_bytes = 0
 
@@ -286,7 +287,7 @@ class Target:
 
                 for offset, content in read_pieces(read, backup):
                     if not _ZEROS.startswith(content):
-                        enqueue(offset, content)
+                        write(offset, content)
                     done_bytes += len(content)
                     report(done_bytes, backup.data_bytes)
                 run.finish()
