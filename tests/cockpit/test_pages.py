@@ -61,7 +61,7 @@ def test_hostile_text_is_escaped_and_does_not_overflow(
         page.resize(width)
         for place in (*pages, *details):
             if place in details:
-                page.find(f"nav a[href='#/{place.partition('/')[0]}']").click()
+                page.click("", css=f"nav a[href='#/{place.partition('/')[0]}']")
                 page.click(SHOWN, css="main th a")
                 page.find("main dl")
                 page.hides("Reading the backups")
