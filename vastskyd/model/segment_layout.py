@@ -10,7 +10,7 @@ signatures at its end. With the guards they find the volume's signatures only on
 a device below it, where they would bypass the volume.
 """
 
-from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
+from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB, align_up
 
 # Guards read as zeros: they are never written, and an extent is either wiped before use or copied
 # from one that was. They keep the data aligned to the extent grid.
@@ -22,6 +22,11 @@ def guarded_length(data_bytes: int) -> int:
     return GUARD_BYTES + data_bytes + GUARD_BYTES
 
 
-def extent_length(data_bytes: int, *, with_array: bool) -> int:
+def leg_data_length(data_bytes: int, data_legs: int = 1) -> int:
+    """Returns how much of each leg the array uses. A parity array may exceed `guarded_length`."""
+    return align_up(-(-guarded_length(data_bytes) // data_legs))
+
+
+def extent_length(data_bytes: int, *, with_array: bool, data_legs: int = 1) -> int:
     """Returns the length of the segment's extents, with md's own data if there is an array."""
-    return guarded_length(data_bytes) + (MD_DATA_OFFSET_BYTES if with_array else 0)
+    return leg_data_length(data_bytes, data_legs) + (MD_DATA_OFFSET_BYTES if with_array else 0)

@@ -24,6 +24,10 @@ class MdArray(msgspec.Struct, frozen=True):
     done. `writes_held`: some process has called hold_writes. `slow_bitmap`: see renew_bitmap.
     `write_mostly` lists the members that are read only as a last resort. `quick` lists the
     non-rotational members, which may serve all reads.
+
+    `level` is 1, 5 or 6. A parity array's `journal` is the kernel name of its journal device, which
+    is not among `members`. `broken`: md has failed the journal or too many members, and fails I/O.
+    `paused`: a rebuild or check waits for resume_sync. The sync progress counts bytes of one leg.
     """
 
     device: str
@@ -39,6 +43,18 @@ class MdArray(msgspec.Struct, frozen=True):
     slow_bitmap: bool = False
     write_mostly: frozenset[str] = frozenset()
     quick: frozenset[str] = frozenset()
+    level: int = 1
+    journal: str = ""
+    broken: bool = False
+    paused: bool = False
+
+
+class ParityGeometry(msgspec.Struct, frozen=True):
+    """The shape of a raid5 or raid6 array, which uses `leg_bytes` of each of its `slots`."""
+
+    level: int
+    slots: int
+    leg_bytes: int
 
 
 class CheckStatus(msgspec.Struct, frozen=True):
@@ -78,6 +94,29 @@ class Md(Protocol):
         its path /dev/mdN. md leaves out legs that are out of date. The array is read-only until
         make_writable."""
 
+    async def create_parity(
+        self, uuid: str, name: str, legs: tuple[str, ...], journal: str, geometry: ParityGeometry
+    ) -> str:
+        """Creates a parity array with a write-through journal and no bitmap, and returns its path.
+        All `legs` must read as zeros; the remaining slots are missing. `journal` must be writable.
+        The array is read-only until make_writable."""
+
+    async def assemble_parity(
+        self, uuid: str, name: str, legs: tuple[str, ...], journal: str
+    ) -> str:
+        """Assembles a parity array, never by force, and returns its path. This replays the journal,
+        so the previous head must be fenced and `journal` writable. md leaves out legs that are
+        stale or partly rebuilt; raises ConflictError if too few remain, and changes nothing. The
+        array is read-only until make_writable."""
+
+    async def resume_sync(self, device: str) -> None:
+        """Lets a `paused` rebuild or check of a parity array run to its end.
+
+        md bypasses the journal for rows that it is syncing (drivers/md/raid5-cache.c,
+        r5l_write_stripe). The sync therefore advances in windows, and writes to the current window
+        wait. That does not depend on vastskyd: if it exits, no write stays suspended.
+        """
+
     async def superblock(self, leg: str) -> Superblock | None:
         """Returns the leg's superblock, None if it has none."""
 
@@ -86,7 +125,8 @@ class Md(Protocol):
 
     async def add(self, device: str, leg: str, *, fresh: bool) -> None:
         """Adds a leg and resyncs it. If md still knows the leg and it is not `fresh`, only the
-        blocks in the bitmap are copied; otherwise all are."""
+        blocks in the bitmap are copied; otherwise all are. A parity array rebuilds the whole leg,
+        and is `paused` at first."""
 
     async def fail(self, device: str, leg: str) -> None:
         """Makes md stop using the leg. Call stop_queueing first, or md may wait for queued I/O.
@@ -124,7 +164,11 @@ class Md(Protocol):
 
     async def start_check(self, device: str) -> None:
         """Starts an md check, which reads all in-sync legs and counts mismatches without changing
-        anything. A running check continues. Raises BusyError during any other sync action."""
+        anything. A running check continues. Raises BusyError during any other sync action. A parity
+        array is `paused` at first."""
+
+    async def start_repair(self, device: str) -> None:
+        """Like start_check for a parity array, but rewrites the parity of mismatched rows."""
 
     async def check_status(self, device: str) -> CheckStatus: ...
 

@@ -178,7 +178,7 @@ def older_release(nodes: list[NodeId], what: str) -> ConflictError:
 
 
 def _no_space(context: PlanningContext, volume: Volume, segment: Segment) -> NoSpaceError:
-    need = format_size(LAYOUTS[volume.layout].extent_length(segment.length_bytes))
+    need = format_size(LAYOUTS[volume.layout].extent_length(segment.length_bytes, volume.copies))
     apart = context.failure_domain is FailureDomain.HOST
     where = "host" if apart else "drive"
     hint = f"enrol a disk on another {where} (`vastskyctl disk list --all` shows candidates)"

@@ -102,7 +102,9 @@ def wait_for_space(context: PlanningContext, volume: Volume) -> str:
             missing = volume.copies - len(segment.legs)
         else:
             continue
-        need = format_size(LAYOUTS[volume.layout].extent_length(segment.length_bytes))
+        need = format_size(
+            LAYOUTS[volume.layout].extent_length(segment.length_bytes, volume.copies)
+        )
         apart = "host" if context.failure_domain is FailureDomain.HOST else "drive"
         where = f"another {apart}" if missing == 1 else f"each of {missing} {apart}s"
         wait = f"waits for {need} of contiguous free space on {where}"
@@ -163,7 +165,7 @@ def missing_bytes(context: PlanningContext, volume: Volume) -> int:
 def _place_leg(context: PlanningContext, volume: Volume, segment: Segment) -> PlacedExtent | None:
     """Returns space for one more leg of the segment."""
     others = context.locations(leg.extent for leg in segment.legs)
-    length_bytes = LAYOUTS[volume.layout].extent_length(segment.length_bytes)
+    length_bytes = LAYOUTS[volume.layout].extent_length(segment.length_bytes, volume.copies)
     return place_matching_leg(
         context, volume, length_bytes, context.free_spaces(), others, context.failure_domain
     )

@@ -236,7 +236,7 @@ def _places(
     context: PlanningContext, volume: Volume, segment: Segment
 ) -> list[PlacedExtent] | None:
     """Returns space for the segment's new legs, or None if they do not all fit."""
-    length_bytes = LAYOUTS[volume.layout].extent_length(segment.length_bytes)
+    length_bytes = LAYOUTS[volume.layout].extent_length(segment.length_bytes, volume.copies)
     places: list[PlacedExtent] = []
     for _ in range(volume.copies):
         others = [context.location(context.records.disks[each.disk]) for each in places]

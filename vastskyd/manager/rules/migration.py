@@ -19,7 +19,7 @@ from vastskyd.manager.state.sector_sizes import (
     place_replacement,
     sector_size_note,
 )
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.records import (
     AttachmentState,
     Disk,
@@ -276,7 +276,7 @@ def place_elsewhere(
     """Returns space for a leg that replaces the `failing` one: on a host without a leg of the
     segment if possible, else wherever the failure domain allows."""
     there = context.locations(leg.extent for leg in segment.legs)
-    length_bytes = LAYOUTS[volume.layout_of(segment)].extent_length(segment.length_bytes)
+    length_bytes = leg_length(volume, segment)
     return place_matching_leg(
         context, volume, length_bytes, spaces, there, FailureDomain.HOST
     ) or place_replacement(context, volume, segment, failing, spaces)
@@ -288,7 +288,7 @@ def place_farther_apart(
     """Returns space that puts the segment's legs on more hosts or drives, or None."""
     there = context.locations(leg.extent for leg in segment.legs)
     better = [space for space in spaces if _is_farther_apart(there, space.location)]
-    length_bytes = LAYOUTS[volume.layout_of(segment)].extent_length(segment.length_bytes)
+    length_bytes = leg_length(volume, segment)
     return place_matching_leg(context, volume, length_bytes, better, there, FailureDomain.DISK)
 
 

@@ -17,7 +17,7 @@ from vastskyd.manager.state.placement import (
     PlacedSegment,
     place_leg,
 )
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import leg_length
 from vastskyd.model.cluster.records import (
     Disk,
     DiskState,
@@ -139,7 +139,7 @@ def can_replace(
 ) -> bool:
     """Returns whether `place_replacement` would find space, without choosing the best place."""
     others = context.locations(leg.extent for leg in segment.legs if leg.extent != lost)
-    length_bytes = LAYOUTS[volume.layout_of(segment)].extent_length(segment.length_bytes)
+    length_bytes = leg_length(volume, segment)
     sizes, domain = _allowed_sizes(context, volume), context.failure_domain
     step = max(1, len(spaces) // _TRIED_DISKS)
     return (
@@ -175,7 +175,7 @@ def place_replacement(
 ) -> PlacedExtent | None:
     """Returns space for a leg that replaces the lost one, or None."""
     others = context.locations(leg.extent for leg in segment.legs if leg.extent != lost)
-    length_bytes = LAYOUTS[volume.layout_of(segment)].extent_length(segment.length_bytes)
+    length_bytes = leg_length(volume, segment)
     return place_matching_leg(
         context, volume, length_bytes, spaces, others, context.failure_domain, rebuilds
     )

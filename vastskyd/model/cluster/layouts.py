@@ -7,17 +7,19 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import Layout, Segment, Volume
 from vastskyd.model.segment_layout import extent_length
 
 
 class LayoutTraits(msgspec.Struct, frozen=True):
     """The properties of a layout.
 
-    `redundant`: each leg holds all data of its segment, so legs can be added, rebuilt and removed
-    online. `has_array`: a head creates an array on the legs before the first write, and the array
-    stores its own metadata on each leg. `comparable`: a scrub can compare the copies. `drops_legs`:
-    a head continues without a lost leg on its own, as long as it has a write quorum.
+    `redundant`: a lost leg can be rebuilt online. `parity_legs`: how many legs' worth of parity a
+    segment has. `legs`: the numbers of legs that a layout with parity allows.
+
+    `has_array`: a head creates an array on the legs before the first write, and the array stores
+    its own metadata on each leg. `comparable`: a scrub can check the legs. `drops_legs`: a head
+    continues without a lost leg on its own, as long as it has a write quorum.
 
     `needs_export`: a head reaches even its own disks through NBD, which turns every error into one
     that dm-multipath queues. After one failed flush, dm-mirror forgets the failure and sends later
@@ -29,16 +31,41 @@ class LayoutTraits(msgspec.Struct, frozen=True):
     comparable: bool = False
     drops_legs: bool = False
     needs_export: bool = False
+    parity_legs: int = 0
+    legs: tuple[int, ...] = ()
 
-    def extent_length(self, data_bytes: int) -> int:
-        """Returns the length of each leg's extent in a segment with this much data."""
-        return extent_length(data_bytes, with_array=self.has_array)
+    @property
+    def mirrored(self) -> bool:
+        """Whether each leg holds all data, so that legs can be added and removed online."""
+        return self.redundant and not self.parity_legs
+
+    def data_legs(self, legs: int) -> int:
+        """Returns over how many of a segment's legs its data is spread."""
+        return legs - self.parity_legs if self.parity_legs else 1
+
+    def extent_length(self, data_bytes: int, legs: int) -> int:
+        """Returns the length of each extent in a segment with this much data on this many legs."""
+        return extent_length(data_bytes, with_array=self.has_array, data_legs=self.data_legs(legs))
+
+
+def _with_parity(parity_legs: int, legs: range) -> LayoutTraits:
+    """`legs` starts where the data legs outnumber the parity legs, so that quorums intersect."""
+    return LayoutTraits(
+        redundant=True,
+        has_array=True,
+        comparable=True,
+        drops_legs=True,
+        parity_legs=parity_legs,
+        legs=tuple(legs),
+    )
 
 
 LAYOUTS: Final = {
     Layout.RAID1: LayoutTraits(redundant=True, has_array=True, comparable=True, drops_legs=True),
     Layout.MIRROR: LayoutTraits(redundant=True, has_array=True, needs_export=True),
     Layout.LINEAR: LayoutTraits(redundant=False, has_array=False),
+    Layout.RAID5: _with_parity(1, range(3, 9)),
+    Layout.RAID6: _with_parity(2, range(5, 11)),
 }
 
 BASIC_LAYOUTS: Final = (Layout.RAID1, Layout.LINEAR)
@@ -46,3 +73,9 @@ BASIC_LAYOUTS: Final = (Layout.RAID1, Layout.LINEAR)
 
 SINGLE_COPY: Final = Layout.LINEAR
 """The layout of every volume with one copy."""
+
+
+def leg_length(volume: Volume, segment: Segment) -> int:
+    """Returns the length of the extents of the segment's current legs."""
+    traits = LAYOUTS[volume.layout_of(segment)]
+    return traits.extent_length(segment.length_bytes, volume.copies_of(segment))

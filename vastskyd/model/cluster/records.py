@@ -12,6 +12,7 @@ import msgspec
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource
 from vastskyd.model.cluster.maintenance import Maintenance
+from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.stores import StoreSettings
@@ -37,6 +38,8 @@ class Layout(StrEnum):
     RAID1 = "raid1"  # md raid1 over the legs
     MIRROR = "mirror"  # device-mapper's mirror over the legs
     LINEAR = "linear"  # one leg, no redundancy
+    RAID5 = "raid5"  # md raid5 with a journal: one leg may be lost
+    RAID6 = "raid6"  # md raid6 with a journal: two legs may be lost
 
 
 DEFAULT_LAYOUT: Final = Layout.RAID1
@@ -330,14 +333,23 @@ class LayoutChange(SparseRecord):
     state BEHIND.
     """
 
+    ADDED: ClassVar[Mapping[str, int]] = {"parity": 2}
+
     layout: Layout
     legs: tuple[Leg, ...]
+    parity: Parity | None = None
 
 
 class Segment(SparseRecord):
-    """A part of a volume that is mirrored independently."""
+    """A part of a volume, or a journal, that is protected independently."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"layout": 1, "change": 1, "map_bytes": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "layout": 1,
+        "change": 1,
+        "map_bytes": 1,
+        "parity": 2,
+        "copies": 2,
+    }
 
     index: int
     length_bytes: int
@@ -356,6 +368,11 @@ class Segment(SparseRecord):
     change: LayoutChange | None = None
     map_bytes: int = 0
     """The size of the thin metadata area at the start of the segment."""
+    parity: Parity | None = None
+    """Set if the segment's layout has parity."""
+    copies: int = 0
+    """The number of copies of a journal, or of a mirrored segment in a volume with parity; 0 if it
+    uses the volume's."""
 
     def all_legs(self) -> tuple[Leg, ...]:
         """Returns the legs, including the second set during a layout change."""
@@ -465,12 +482,16 @@ class Volume(SparseRecord):
         "backup_source": 2,
         "restoring": 2,
         "store": 2,
+        "journals": 2,
+        "last_journal": 2,
+        "auto_legs": 2,
     }
 
     id: VolumeId
     name: str
     size_bytes: int
     copies: int
+    """The number of legs of each segment. With parity they are not complete copies."""
     layout: Layout
     state: VolumeState
     segments: tuple[Segment, ...]
@@ -509,9 +530,35 @@ class Volume(SparseRecord):
     """A restore has created the volume and has not completed."""
     store: StoreSettings | None = None
     """Set for the index volume of an object store."""
+    journals: tuple[Segment, ...] = ()
+    """The journals of its parity arrays, including those of new segments and layout changes. Each
+    has its own `layout` (raid1) and `copies`."""
+    last_journal: int = 0
+    """The index of the newest journal, so that a released index is not reused soon."""
+    auto_legs: bool = False
+    """With parity: the number of legs grows when hosts are added."""
 
     def all_segments(self) -> tuple[Segment, ...]:
+        """Returns the data segments, including new ones."""
         return (*self.segments, *self.growing)
+
+    def active_segments(self) -> tuple[Segment, ...]:
+        """Returns the segments that a head assembles: the data segments, and then the journals of
+        their arrays."""
+        if not self.journals:
+            return self.segments
+        pending = {each.parity.journal for each in self.growing if each.parity is not None}
+        return (*self.segments, *(each for each in self.journals if each.index not in pending))
+
+    def segment(self, index: int) -> Segment:
+        """Returns the data segment or journal with this index."""
+        if is_journal(index):
+            return next(each for each in self.journals if each.index == index)
+        return self.segments[index]
+
+    def copies_of(self, segment: Segment) -> int:
+        """Returns how many legs the segment should have."""
+        return segment.parity.legs if segment.parity else segment.copies or self.copies
 
     def layout_of(self, segment: Segment) -> Layout:
         return segment.layout or self.layout

@@ -11,6 +11,7 @@ import msgspec
 
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.object_services import ObjectService
+from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.cluster.pools import Pool, PoolStep
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
@@ -54,6 +55,8 @@ class RecoveryMetadata(SparseRecord):
         "pool": 1,
         "sector_bytes": 1,
         "settings": 2,
+        "parity": 2,
+        "segment_copies": 2,
     }
 
     segment_length_bytes: int = 0
@@ -86,6 +89,9 @@ class RecoveryMetadata(SparseRecord):
     """The volume's logical sector size; 0 if unknown."""
     settings: VolumeSettings | None = None
     """Set only for segment 0, and dropped by older releases. It contains secrets."""
+    parity: Parity | None = None
+    segment_copies: int = 0
+    """The segment's own number of copies; 0 if it uses the volume's."""
 
 
 class ExtentSpec(SparseRecord):
@@ -238,14 +244,23 @@ class LayoutChangeSpec(SparseRecord):
     they are the former legs, which still receive all writes.
     """
 
+    ADDED: ClassVar[Mapping[str, int]] = {"parity": 2}
+
     layout: Layout
     legs: tuple[LegSpec, ...]
+    parity: Parity | None = None
 
 
 class SegmentSpec(SparseRecord):
     """The desired state of a segment on the head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"layout": 1, "change": 1, "map_bytes": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "layout": 1,
+        "change": 1,
+        "map_bytes": 1,
+        "parity": 2,
+        "copies": 2,
+    }
 
     index: int
     length_bytes: int
@@ -264,6 +279,9 @@ class SegmentSpec(SparseRecord):
     change: LayoutChangeSpec | None = None
     map_bytes: int = 0
     """The size of the thin metadata area at the start of the segment."""
+    parity: Parity | None = None
+    copies: int = 0
+    """The segment's own number of copies; 0 if it uses the volume's."""
 
     def all_legs(self) -> tuple[LegSpec, ...]:
         return self.legs if self.change is None else (*self.legs, *self.change.legs)
@@ -325,7 +343,7 @@ class PoolSpec(SparseRecord):
 class VolumeSpec(SparseRecord):
     """The desired state of a volume on the head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"serving": 1, "pool": 1, "objects": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"serving": 1, "pool": 1, "objects": 2, "journals": 2}
 
     id: VolumeId
     name: str
@@ -342,6 +360,16 @@ class VolumeSpec(SparseRecord):
     serving: Serving | None = None
     pool: PoolSpec | None = None
     objects: ObjectService | None = None
+    journals: tuple[SegmentSpec, ...] = ()
+    """The journals of its parity arrays. They are not mapped into the volume."""
+
+    def active_segments(self) -> tuple[SegmentSpec, ...]:
+        """Returns the data segments, and then the journals."""
+        return (*self.segments, *self.journals)
+
+    def copies_of(self, segment: SegmentSpec) -> int:
+        """Returns how many legs the segment should have."""
+        return segment.parity.legs if segment.parity else segment.copies or self.copies
 
     def layout_of(self, segment: SegmentSpec) -> Layout:
         return segment.layout or self.layout

@@ -4,43 +4,56 @@ S is the set of legs that are IN_SYNC, J those that are JOINING. Everything here
 invariant: a write is only acknowledged when it is on a write quorum of S and on one of S + J, and
 recovery starts from a recovery quorum of S. Any two such quorums of the same S have a leg in
 common, so recovery finds every acknowledged write.
+
+With parity, both quorums are the number of data legs, whatever the size of S, and a joining leg
+does not count. Data legs outnumber parity legs, so any two quorums still have a leg in common. md
+then notices if a leg of the recovery quorum is stale, and the head waits for another.
 """
 
 from collections.abc import Collection, Iterable
 
+from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.cluster.records import Leg, LegState, Segment
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.reported_state import LegCondition, SegmentStatus
 
 
-def write_quorum(legs: int) -> int:
+def write_quorum(legs: int, parity: Parity | None = None) -> int:
     """Returns how many of the legs must have a write before it is acknowledged.
 
     >>> [write_quorum(n) for n in (1, 2, 3, 4, 5)]
     [1, 2, 2, 3, 3]
     """
-    return legs // 2 + 1
+    return parity.data_legs if parity else legs // 2 + 1
 
 
-def recovery_quorum(legs: int) -> int:
+def recovery_quorum(legs: int, parity: Parity | None = None) -> int:
     """Returns how many of the legs are needed to find every acknowledged write.
 
     >>> [recovery_quorum(n) for n in (1, 2, 3, 4, 5)]
     [1, 1, 2, 2, 3]
     """
-    return legs - write_quorum(legs) + 1
+    return parity.data_legs if parity else legs - write_quorum(legs) + 1
 
 
-def has_all_writes(legs: int, present: Collection[ExtentId], suspect: Collection[ExtentId]) -> bool:
+def has_all_writes(
+    legs: int,
+    present: Collection[ExtentId],
+    suspect: Collection[ExtentId],
+    parity: Parity | None = None,
+) -> bool:
     """Returns whether every acknowledged write is on one of the `present` legs of a set of `legs`.
 
     md drops a leg on the head's own disk as soon as that refuses a write, whatever the quorum, and
     records it only on the other legs (drivers/md/raid1.c, handle_write_finished). After an unclean
-    stop such a leg is `suspect`, and counts only if the whole set is present.
+    stop such a leg is `suspect`, and counts only if the whole set is present. With parity, a
+    recovery quorum always includes a leg that has the record.
 
     >>> has_all_writes(2, ["a"], ["a"]), has_all_writes(2, ["b"], ["a"])
     (False, True)
     """
+    if parity is not None:
+        return len(present) >= parity.data_legs
     trusted = sum(leg not in suspect for leg in present)
     return len(present) == legs or trusted >= recovery_quorum(legs)
 
@@ -64,12 +77,17 @@ def recovery_set(segment: Segment) -> tuple[ExtentId, ...]:
 
 
 def may_acknowledge(
-    in_sync: Collection[ExtentId], joining: Collection[ExtentId], used: Collection[ExtentId]
+    in_sync: Collection[ExtentId],
+    joining: Collection[ExtentId],
+    used: Collection[ExtentId],
+    parity: Parity | None = None,
 ) -> bool:
     """Returns whether a head that writes to exactly the legs `used` may acknowledge writes.
 
     A head may drop a leg without the manager only if this stays true.
     """
+    if parity is not None:
+        return sum(leg in used for leg in in_sync) >= parity.data_legs
     both = [*in_sync, *joining]
     return sum(leg in used for leg in in_sync) >= write_quorum(len(in_sync)) and sum(
         leg in used for leg in both
@@ -90,7 +108,7 @@ def legs_leaving(
     An OUT leg can leave at any time, because the head does not use it again before it has seen the
     commit. So can a leg that md is resyncing, since it lacks data. A HELD leg may return while
     another one fails. It may leave only when the head can no longer choose a different write quorum
-    of S on its own.
+    of S on its own. With parity, S never becomes smaller than a quorum, so a HELD leg stays.
     """
     if not status.created:
         return {}
@@ -118,6 +136,8 @@ def legs_leaving(
     active = [e for e in committed if condition(e) is LegCondition.ACTIVE]
     if not active or not (out or held):
         return {}
+    if segment.parity is not None:
+        return leaving(out) if len(committed) - len(out) >= segment.parity.data_legs else {}
     free_to_choose = drops_legs and len(committed) - len(out) > write_quorum(len(committed))
     return leaving(out if free_to_choose else [*out, *held])
 
@@ -131,7 +151,7 @@ def can_recover_without(
     left = [extent for extent in committed if extent not in leaving]
     if len(left) == len(committed):
         return True
-    return sum(extent in answering for extent in left) >= recovery_quorum(len(left))
+    return sum(extent in answering for extent in left) >= recovery_quorum(len(left), segment.parity)
 
 
 def unfillable_legs(segment: Segment, status: SegmentStatus) -> dict[ExtentId, LegState]:

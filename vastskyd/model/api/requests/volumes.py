@@ -81,7 +81,7 @@ class CountVolumes(UserRequest):
 class CreateVolume(ChangeRequest):
     """Creates a volume."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "thin": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "thin": 1, "legs": 2, "auto_legs": 2}
 
     name: str
     """The volume's name. Its device will be `/dev/vastsky/NAME`."""
@@ -99,6 +99,10 @@ class CreateVolume(ChangeRequest):
     it for the cluster's default."""
     thin: bool = False
     """Use thin provisioning: allocate part of the size now, and more as data is written."""
+    legs: int = 0
+    """With parity: the number of legs, each on a different host. API: 0 uses all hosts."""
+    auto_legs: bool = False
+    """With parity: use all hosts, and add a leg when a host is added."""
 
 
 class RenameVolume(ChangeRequest):
@@ -128,11 +132,18 @@ class SetCopies(ChangeRequest):
 class SetLayout(ChangeRequest):
     """Converts a volume to another layout online, superseding a change in progress."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"legs": 2, "auto_legs": 2}
+
     volume: str
     layout: Layout
     """The layout to convert the volume to."""
     copies: int = 0
     """The new number of copies; 0 keeps the current number. Layout `linear` requires 1."""
+    legs: int = 0
+    """With parity: the number of legs. API: 0 keeps the number if the layout allows it, and
+    otherwise uses all hosts."""
+    auto_legs: bool = False
+    """With parity: use all hosts, and add a leg when a host is added."""
 
 
 class CreateSnapshot(ChangeRequest):

@@ -1,0 +1,47 @@
+"""Defines the geometry of segments with parity, and the numbers of their journals and arrays."""
+
+from typing import Final
+
+from vastskyd.model.record import SparseRecord
+
+JOURNAL_INDEXES: Final = range(5000, 10_000)
+"""The segment indexes of journals. Data segments stay below, and device names allow four digits."""
+
+_JOURNAL_SHIFT: Final = 16
+
+
+class Parity(SparseRecord):
+    """The geometry of an md raid5 or raid6 array. It never changes: other geometries are copies."""
+
+    data_legs: int
+    """How many legs are needed to read or write."""
+    parity_legs: int
+    """How many legs may be lost: 1 for raid5, 2 for raid6."""
+    journal: int
+    """The index of the mirrored segment that holds the array's journal."""
+
+    @property
+    def legs(self) -> int:
+        return self.data_legs + self.parity_legs
+
+
+def is_journal(index: int) -> bool:
+    """Returns whether the segment with this index is a journal."""
+    return index in JOURNAL_INDEXES
+
+
+def array_number(index: int, parity: Parity | None) -> int:
+    """Returns the number in the md UUID of a segment's array.
+
+    A segment has two arrays while it is copied to another geometry. Their journals differ.
+
+    >>> hex(array_number(3, Parity(data_legs=2, parity_legs=1, journal=5000)))
+    '0x13880003'
+    """
+    return index if parity is None else parity.journal << _JOURNAL_SHIFT | index
+
+
+def split_array_number(number: int) -> tuple[int, int]:
+    """Returns an array's segment index, and its journal's index or 0."""
+    journal, index = divmod(number, 1 << _JOURNAL_SHIFT)
+    return index, journal
