@@ -8,6 +8,7 @@ from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import (
     MIRROR_FEATURE,
+    PARITY_FEATURE,
     POOL_FEATURE,
     DiskDescription,
     ExtentRecord,
@@ -46,9 +47,11 @@ def with_extents(description: DiskDescription, extents: Iterable[ExtentRecord]) 
     A disk requires a feature for as long as it has an extent that needs it.
     """
     ordered = tuple(sorted(extents, key=lambda record: record.offset_bytes))
-    features = set(description.required_features) - {MIRROR_FEATURE, POOL_FEATURE}
+    features = set(description.required_features) - {MIRROR_FEATURE, PARITY_FEATURE, POOL_FEATURE}
     if any(record.layout is Layout.MIRROR for record in ordered):
         features.add(MIRROR_FEATURE)
+    if any(record.parity or record.segment_copies for record in ordered):
+        features.add(PARITY_FEATURE)
     if any(record.map_bytes for record in ordered):
         features.add(POOL_FEATURE)
     return msgspec.structs.replace(

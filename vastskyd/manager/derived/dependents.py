@@ -71,7 +71,7 @@ class Dependents:
     def _follow_lost_leg(self, extent: Extent) -> None:
         """The other disks of a segment record where a failed leg is, until its disk is removed."""
         volume = self._records.volumes.get(extent.volume)
-        for segment in () if volume is None else volume.all_segments():
+        for segment in () if volume is None else volume.stored_segments():
             if segment.index == extent.segment:
                 legs = [leg.extent for leg in segment.all_legs()]
                 self.nodes |= self._hosts_of(legs if extent.id in legs else ())
@@ -136,7 +136,7 @@ class Dependents:
         self.add_volumes(sorted(self._records.indexes.store_parts.get(store, ())))
 
     def _add_storage_hosts(self, volume: Volume) -> None:
-        legs = (leg.extent for segment in volume.all_segments() for leg in segment.all_legs())
+        legs = (leg.extent for segment in volume.stored_segments() for leg in segment.all_legs())
         self.nodes |= self._hosts_of(legs)
 
     def _hosts_of(self, extents: Iterable[ExtentId], gone: Extent | None = None) -> set[NodeId]:
@@ -206,6 +206,7 @@ def _of_volume(record: Record | None) -> object:
         record.layout,
         record.segments,
         record.growing,
+        record.journals,
         record.growing_to_bytes,
         record.pool,
         record.epoch,

@@ -171,6 +171,8 @@ def _recovery_metadata(
         pool=volume.pool if holds_pool(volume, segment) else None,
         sector_bytes=volume.sector_bytes,
         settings=None if segment.index else settings_of(volume),
+        parity=segment.parity,
+        segment_copies=segment.copies,
     )
 
 
@@ -231,6 +233,24 @@ def volume_spec(
     scrubs: frozenset[VolumeId],
 ) -> VolumeSpec:
     scrub = volume.scrub if volume.id in scrubs else None
+    specs = tuple(
+        SegmentSpec(
+            index=segment.index,
+            length_bytes=segment.length_bytes,
+            initialised=segment.initialised,
+            in_doubt=segment.in_doubt,
+            legs=_leg_specs(context, head, volume, attachment, segment, segment.legs, admitted),
+            scrub=volume.scrub_order if scrub and scrub.segment == segment.index else 0,
+            layout=segment.layout,
+            map_bytes=segment.map_bytes,
+            change=None
+            if segment.change is None
+            else _change_spec(context, head, volume, attachment, segment, segment.change),
+            parity=segment.parity,
+            copies=segment.copies,
+        )
+        for segment in volume.active_segments()
+    )
     return VolumeSpec(
         id=volume.id,
         name=RESTORE_PREFIX + volume.id if volume.restoring else volume.name,
@@ -240,22 +260,8 @@ def volume_spec(
         epoch=attachment.epoch,
         attached=attachment.state is not AttachmentState.DETACHING,
         encryption=context.records.the_cluster().encryption,
-        segments=tuple(
-            SegmentSpec(
-                index=segment.index,
-                length_bytes=segment.length_bytes,
-                initialised=segment.initialised,
-                in_doubt=segment.in_doubt,
-                legs=_leg_specs(context, head, volume, attachment, segment, segment.legs, admitted),
-                scrub=volume.scrub_order if scrub and scrub.segment == segment.index else 0,
-                layout=segment.layout,
-                map_bytes=segment.map_bytes,
-                change=None
-                if segment.change is None
-                else _change_spec(context, head, volume, attachment, segment, segment.change),
-            )
-            for segment in volume.segments
-        ),
+        segments=specs[: len(volume.segments)],
+        journals=specs[len(volume.segments) :],
         exposed=not attachment.mending,
         serving=_serving(context, head, volume),
         pool=_pool_spec(context, volume),
@@ -330,7 +336,7 @@ def _change_spec(
 ) -> LayoutChangeSpec:
     wanted = frozenset(leg.extent for leg in change.legs)
     legs = _leg_specs(context, head, volume, attachment, segment, change.legs, wanted)
-    return LayoutChangeSpec(layout=change.layout, legs=legs)
+    return LayoutChangeSpec(layout=change.layout, legs=legs, parity=change.parity)
 
 
 def _leg_specs(

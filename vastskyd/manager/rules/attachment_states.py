@@ -101,7 +101,11 @@ def _may_still_be_fenced(
 def _has_restarting_host(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether the host of an in-sync leg has been offline for only a moment, as when its
     daemon or the manager restarts."""
-    nodes = {context.node_of(extent) for each in volume.segments for extent in recovery_set(each)}
+    nodes = {
+        context.node_of(extent)
+        for each in volume.active_segments()
+        for extent in recovery_set(each)
+    }
     return any(
         is_restarting(context, node)
         and context.monotonic_s - context.node_status[node].since_s
@@ -118,10 +122,10 @@ def _missing_quorum(context: PlanningContext, volume: Volume, attachment: Attach
     acknowledged writes can be read.
     """
     missing = ""
-    for segment in volume.segments:
+    for segment in volume.active_segments():
         fenced = fenced_legs(context, segment, attachment.epoch)
         committed = len(recovery_set(segment))
-        need = committed if segment.in_doubt else recovery_quorum(committed)
+        need = committed if segment.in_doubt else recovery_quorum(committed, segment.parity)
         if attachment.forced or not committed:
             need = 1
         if len(fenced) < need:
@@ -135,10 +139,12 @@ def _missing_quorum(context: PlanningContext, volume: Volume, attachment: Attach
 def _only_suspect_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
     """Describes a segment whose fenced legs may all lack an acknowledged write; empty if there is
     none."""
-    for segment in () if attachment.forced else volume.segments:
+    for segment in () if attachment.forced else volume.active_segments():
         suspect = suspect_legs(context, volume, segment) if segment.initialised else {}
         fenced = fenced_legs(context, segment, attachment.epoch) if suspect else []
-        if suspect and not has_all_writes(len(recovery_set(segment)), fenced, suspect):
+        if suspect and not has_all_writes(
+            len(recovery_set(segment)), fenced, suspect, segment.parity
+        ):
             advice = stale_leg_advice(volume.name, suspect.values(), attachment.head)
             return f"segment {segment.index}: {advice}"
     return ""
@@ -158,7 +164,7 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     if missing := missing or _only_suspect_legs(context, volume, attachment):
         _fail_late_attach(context, volume, attachment, missing)
         return
-    for segment in volume.segments:  # a leg that is not waited for falls behind
+    for segment in volume.active_segments():  # a leg that is not waited for falls behind
         if _may_still_be_fenced(context, segment, fenced_legs(context, segment, attachment.epoch)):
             return
     is_urgent = attachment.forced or attachment.fences is not None
@@ -173,7 +179,7 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
 
 def _fail_unfenced_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> Volume:
     """Fails the legs that a forced attach omits, since they may hold newer writes."""
-    for segment in volume.segments:
+    for segment in volume.active_segments():
         fenced = fenced_legs(context, segment, attachment.epoch)
         lost = {leg: LegState.FAILED for leg in recovery_set(segment) if leg not in fenced}
         volume = context.put_segment(volume, context.with_leg_states(segment, lost))
@@ -186,7 +192,7 @@ def _settle_doubtful_legs(context: PlanningContext, volume: Volume) -> Volume:
     All possible members of the in-sync set are reachable, so they become the set, with a revision
     higher than any on a disk.
     """
-    for segment in volume.segments:
+    for segment in volume.active_segments():
         if segment.in_doubt:
             joining = dict.fromkeys(segment.in_state(LegState.JOINING), LegState.IN_SYNC)
             after = context.with_leg_states(segment, joining)

@@ -65,7 +65,7 @@ def _follow_volume(
     context: PlanningContext, volume: Volume, status: VolumeStatus, *, current: bool
 ) -> None:
     by_index = {segment.index: segment for segment in status.segments}
-    for segment in volume.segments:
+    for segment in volume.active_segments():
         reported = by_index.get(segment.index)
         if reported is None:
             continue
@@ -85,7 +85,7 @@ def _follow_volume(
         if reported.created and segment.in_doubt and active.issuperset(recovery_set(after)):
             after = msgspec.structs.replace(after, in_doubt=False)
         if after != segment:
-            surplus = len(segment.in_sync()) > volume.copies
+            surplus = len(segment.in_sync()) > volume.copies_of(segment)
             volume = context.put_segment(volume, after)
             _report_changes(context, volume, segment, changes, reported, surplus=surplus)
         _track_rebuilds(context, volume, after, reported)
@@ -224,7 +224,7 @@ def replace_lost_legs(context: PlanningContext) -> None:
         if context.has_started_enough(volume_id):
             continue
         volume = context.records.volumes[volume_id]
-        _replace(context, volume, volume.segments[index], extent, rebuilds)
+        _replace(context, volume, volume.segment(index), extent, rebuilds)
 
 
 def rebuilds_by_disk(context: PlanningContext) -> Counter[DiskId]:
@@ -298,7 +298,7 @@ def _disk_has_vanished(context: PlanningContext, extent: ExtentId) -> bool:
 def remove_leg(context: PlanningContext, volume: Volume, index: int, extent: ExtentId) -> None:
     """Removes a leg that is out of sync and has been replaced."""
     volume = context.records.volumes[volume.id]
-    segment = volume.segments[index]
+    segment = volume.segment(index)
     disk = context.records.disk_of(extent)
     where = extent if disk is None else disk_name(disk)
     context.release_extent(extent)
@@ -317,7 +317,7 @@ def _replace(
     lost: ExtentId,
     rebuilds: Counter[DiskId],
 ) -> None:
-    if len(segment.legs) > volume.copies:
+    if len(segment.legs) > volume.copies_of(segment):
         remove_leg(context, volume, segment.index, lost)
         return
     placed = place_replacement(context, volume, segment, lost, context.free_spaces(), rebuilds)

@@ -11,6 +11,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
@@ -78,15 +79,16 @@ class RestJudge:
             return None
         sizes: list[int] = []
         nodes: list[NodeId] = [] if volume.attachment is None else [volume.attachment.head]
-        for segment in volume.segments:
-            if segment.layout or segment.change:
+        for segment in volume.active_segments():
+            if segment.change or (segment.layout and not is_journal(segment.index)):
                 return None
-            if segment.in_doubt or segment.undecided_bytes or len(segment.legs) != volume.copies:
+            copies = volume.copies_of(segment)
+            if segment.in_doubt or segment.undecided_bytes or len(segment.legs) != copies:
                 return None
             disks = self._healthy_disks(volume, segment)
             there = [disk.node for disk in disks]
-            if len(there) != volume.copies or (
-                len(set(there)) != volume.copies and LAYOUTS[volume.layout].redundant
+            if len(there) != copies or (
+                len(set(there)) != copies and LAYOUTS[volume.layout].redundant
             ):
                 return None
             nodes += there
@@ -142,7 +144,7 @@ class RestJudge:
         """Returns whether the volume's head uses all of its legs, as far as is known."""
         if attachment.state is not _ATTACHED or attachment.mending:
             return False
-        if not all(segment.initialised for segment in volume.segments):
+        if not all(segment.initialised for segment in volume.active_segments()):
             return False
         if self._statuses(attachment.head) is None:
             return attachment.head in self._awaited

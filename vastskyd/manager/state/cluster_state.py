@@ -132,9 +132,12 @@ class ClusterState:
         if volume is None:
             return None
         segments = volume.all_segments() if volume.growing else volume.segments
-        if extent.segment >= len(segments):
+        if extent.segment < len(segments):
+            segment = segments[extent.segment]
+        elif journal := next((s for s in volume.journals if s.index == extent.segment), None):
+            segment = journal
+        else:
             return None
-        segment = segments[extent.segment]
         for leg in segment.all_legs():
             if leg.extent == extent.id:
                 return volume, segment, leg
@@ -142,7 +145,7 @@ class ClusterState:
 
     def legs(self) -> Iterator[tuple[Volume, Segment, Leg]]:
         for volume in self.volumes.values():
-            for segment in volume.segments:
+            for segment in volume.active_segments():
                 for leg in segment.legs:
                     yield volume, segment, leg
 
@@ -349,8 +352,8 @@ def _check_change(old: Record, new: Record) -> None:
 def _check_volume(old: Volume, new: Volume) -> None:
     if old.attachment and new.attachment and old.epoch == new.epoch:
         check_transition(f"volume {new.name}", old.attachment.state, new.attachment.state)
-    before = {leg.extent: leg.state for segment in old.segments for leg in segment.legs}
-    for segment in new.segments:
+    before = {leg.extent: leg.state for s in old.active_segments() for leg in s.legs}
+    for segment in new.active_segments():
         for leg in segment.legs:
             if leg.extent in before:
                 check_transition(f"leg {leg.extent}", before[leg.extent], leg.state)

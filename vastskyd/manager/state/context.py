@@ -19,6 +19,7 @@ from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     EVACUATING,
     Disk,
@@ -131,7 +132,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     def legs(self) -> Iterator[tuple[Volume, Segment, Leg]]:
         """Yields the legs of the volumes that `volumes` returns."""
         for volume in self.volumes():
-            for segment in volume.segments:
+            for segment in volume.active_segments():
                 for leg in segment.legs:
                     yield volume, segment, leg
 
@@ -364,15 +365,17 @@ class PlanningContext(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(segment, legs=legs)
 
     def put_segment(self, volume: Volume, segment: Segment) -> Volume:
-        """Stores and returns the volume with this segment, whose revision increases if its legs
-        change.
+        """Stores and returns the volume with this segment or journal, whose revision increases if
+        its legs change.
         """
-        before = next((s for s in volume.segments if s.index == segment.index), segment)
+        field = "journals" if is_journal(segment.index) else "segments"
+        old: tuple[Segment, ...] = getattr(volume, field)
+        before = next((s for s in old if s.index == segment.index), segment)
         if (segment.legs, segment.initialised) != (before.legs, before.initialised):
             revision = max(segment.revision, before.revision + 1)
             segment = msgspec.structs.replace(segment, revision=revision)
-        segments = tuple(segment if s.index == segment.index else s for s in volume.segments)
-        changed = msgspec.structs.replace(volume, segments=segments)
+        segments = tuple(segment if s.index == segment.index else s for s in old)
+        changed = msgspec.structs.replace(volume, **{field: segments})
         self.records.put(changed)
         return changed
 

@@ -56,7 +56,9 @@ def lacks_legs(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether the head has not started a segment that has an unreachable in-sync leg."""
     status = volume_status(context, volume)
     waiting = set() if status is None else {s.index for s in status.segments if not s.created}
-    legs = (extent for s in volume.segments if s.index in waiting for extent in s.in_sync())
+    legs = (
+        extent for s in volume.active_segments() if s.index in waiting for extent in s.in_sync()
+    )
     return not all(reachable(context, extent) for extent in legs)
 
 

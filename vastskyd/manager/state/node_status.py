@@ -222,7 +222,7 @@ def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
         for leg in segment.legs
         if leg.condition is _LEG_ACTIVE and not leg.away and not leg.message
     }
-    return at_work.issuperset([leg.extent for s in volume.segments for leg in s.legs])
+    return at_work.issuperset([leg.extent for s in volume.active_segments() for leg in s.legs])
 
 
 def _needs_attention(serving: Serving, report: ServiceReport | None) -> bool:

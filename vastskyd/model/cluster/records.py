@@ -542,6 +542,10 @@ class Volume(SparseRecord):
         """Returns the data segments, including new ones."""
         return (*self.segments, *self.growing)
 
+    def stored_segments(self) -> tuple[Segment, ...]:
+        """Returns all segments that have extents, including new ones and all journals."""
+        return (*self.segments, *self.growing, *self.journals)
+
     def active_segments(self) -> tuple[Segment, ...]:
         """Returns the segments that a head assembles: the data segments, and then the journals of
         their arrays."""

@@ -78,6 +78,9 @@ POOL_FEATURE = "pool"
 An older release would mistake the pool's data area for the volume.
 """
 
+PARITY_FEATURE = "parity"
+"""Required by disks with an extent of a volume that has parity, including its journals."""
+
 
 def problem(description: DiskDescription) -> str:
     """Returns why the metadata must not be written or used, or an empty string.
@@ -129,5 +132,5 @@ AREA_START_BYTES = 4 * MIB
 # This many extents always fit into a slot, whatever their field values.
 EXTENTS_MAX = 800
 # The limits for legs listed per extent, and for deleted volumes remembered per disk.
-LEGS_MAX = 5
+LEGS_MAX = 10
 DELETED_MAX = 128
