@@ -55,6 +55,25 @@ def test_a_served_volume_moves_to_another_head() -> None:
     simulate(body, lambda: SimCluster(31))
 
 
+@pytest.mark.parametrize("address", [ADDRESS, ""], ids=["floating", "no-address"])
+def test_failover_needs_the_network_only_for_a_floating_address(address: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        standby = cluster.world.hosts["h1"].kernel
+        standby.networks = ("198.51.100.0/24",)
+        await cluster.create()
+        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h1"),)))
+        await serve(cluster, address=address)
+        await cluster.attach(head="h2")
+        cluster.world.power_cut("h2")
+        if address:
+            await asyncio.sleep(60)
+            assert cluster.state_of("v").attachment.head == "h2"
+            standby.networks = ("192.0.2.0/24",)
+        await cluster.until("h1 serves it", 60, lambda: served_on(cluster, "h1"))
+
+    simulate(body, lambda: SimCluster(1))
+
+
 async def _is(truth: bool) -> bool:
     return truth
 
