@@ -388,9 +388,9 @@ def test_status_text_output(run: Run) -> None:
 
 def test_tables(run: Run) -> None:
     assert run("volume", "list").stdout.splitlines() == [
-        "VOLUME  SIZE     COPIES  LAYOUT  HEALTH    HEAD  STATE     MESSAGE",
-        "data    4.0 GiB  2       raid1   degraded  m1    attached  rebuilding",
-        "empty   1.0 GiB  1       linear  unknown   -     creating  -",
+        "VOLUME  SIZE     COPIES  LAYOUT  HEALTH    HEAD  STATE     RAW  MAY FAIL  MESSAGE",
+        "data    4.0 GiB  2       raid1   degraded  m1    attached  -    -         rebuilding",
+        "empty   1.0 GiB  1       linear  unknown   -     creating  -    -         -",
     ]
     assert run("node", "list").stdout.splitlines() == [
         "NODE    STATE              ROLES                 RACK  ADDRESSES",

@@ -337,7 +337,7 @@ VOLUME = Interface(
         ),
         Method(
             "SetLayout", requests.SetLayout,
-            "Converts the volume to another layout online, one segment at a time.",
+            "Converts the volume to another layout or number of legs online, segment by segment.",
             Action.CHANGE_VOLUME, target=("volume",),
             raises=(ConflictError, NoSpaceError, NotFoundError),
         ),
@@ -370,7 +370,8 @@ VOLUME = Interface(
         *backup_methods.VOLUME_METHODS,
         Method(
             "Scrub", requests.ScrubVolume,
-            "Compares the copies of the attached volume and repairs mismatches by majority.",
+            "Verifies the copies or the parity of the attached volume. Copies that differ are"
+            " repaired by majority.",
             Action.CHANGE_VOLUME, target=("volume",),
             raises=(BusyError, ConflictError, NotFoundError),
         ),
@@ -466,6 +467,12 @@ VOLUME = Interface(
         Property("SnapshotKeep", "snapshot_keep"),
         Property("ServedAddress", "served_address"),
         Property("Backups", "backups"),
+        Property("DataLegs", "data_legs"),
+        Property("ParityLegs", "parity_legs"),
+        Property("AutoLegs", "auto_legs"),
+        Property("Journals", "journals"),
+        Property("RawBytes", "raw_bytes"),
+        Property("ToleratedFailures", "tolerated_failures"),
     ),
 )  # fmt: skip
 

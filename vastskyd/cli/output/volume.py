@@ -38,17 +38,52 @@ def health(view: views.VolumeView) -> str:
     return paint(view.health)
 
 
+def copies_cell(view: views.VolumeView) -> str:
+    return "" if view.parity_legs else str(view.copies)
+
+
+def layout_cell(view: views.VolumeView) -> str:
+    """Returns one word, such as raid5(3+1), because scripts split rows at spaces."""
+    return f"{view.layout}({_geometry(view)})" if view.parity_legs else view.layout
+
+
+def raw_cell(view: views.VolumeView) -> str:
+    return format_size(view.raw_bytes) if view.raw_bytes else ""
+
+
+def may_fail_cell(view: views.VolumeView) -> str:
+    return "" if view.tolerated_failures is None else str(view.tolerated_failures)
+
+
+def may_fail(hosts: int | None) -> str:
+    """Describes a number of tolerated failures; empty if it is unknown."""
+    if hosts is None:
+        return ""
+    return f"{hosts or 'no'} storage host{'s' if hosts > 1 else ''} may fail"
+
+
+def _geometry(view: views.VolumeView | views.SegmentView) -> str:
+    return f"{view.data_legs}+{view.parity_legs}"
+
+
+def _legs(view: views.VolumeView) -> str:
+    if view.parity_legs:
+        return f"{_geometry(view)} legs{' (auto)' if view.auto_legs else ''}"
+    return f"{view.copies} copies" if view.copies > 1 else "1 copy"
+
+
 def show_volume(view: views.VolumeView) -> None:
-    copies = f"{view.copies} copies" if view.copies > 1 else "1 copy"
     thin = ", thin" if view.thin else ""
     print_properties(
         (
             ("Volume", f"{view.name} ({view.id})"),
-            ("Size", f"{format_size(view.size_bytes)}, {copies}, {view.layout}{thin}"),
+            ("Size", f"{format_size(view.size_bytes)}, {_legs(view)}, {view.layout}{thin}"),
+            ("Raw size", raw_cell(view)),
             ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
             ("Created", format_time(view.created_s) if view.created_s else ""),
             ("State", paint(view.state)),
             ("Health", health(view)),
+            ("Tolerance", may_fail(view.tolerated_failures)),
             ("Head", f"{view.head} ({paint(view.attachment)})" if view.attachment else view.head),
             ("Standby", ", ".join(view.standby)),
             ("Device", view.device),
@@ -62,15 +97,28 @@ def show_volume(view: views.VolumeView) -> None:
             ("Message", view.message),
         )
     )
-    legs = iter(columns([_leg_row(leg) for segment in view.segments for leg in segment.legs]))
-    for segment in view.segments:
-        say(f"{heading(f'Segment {segment.index}')}  {format_size(segment.length_bytes)}")
-        for number, _ in enumerate(segment.legs, start=1):
-            branch = "└─" if number == len(segment.legs) else "├─"
-            say(f"{branch} {next(legs)}")
+    _show_segments(view)
     if view.snapshots:
         say()
         print_snapshots([(view.name, each) for each in view.snapshots])
+
+
+def _show_segments(view: views.VolumeView) -> None:
+    """Prints each segment with its legs, followed by its journal."""
+    journals = {journal.index: journal for journal in view.journals}
+    parts = []
+    for segment in view.segments:
+        parts.append((f"Segment {segment.index}", segment))
+        if segment.journal in journals:
+            parts.append((f"Journal of segment {segment.index}", journals.pop(segment.journal)))
+    parts += [("Journal of a change in progress", journal) for journal in journals.values()]
+    legs = iter(columns([_leg_row(leg) for _, part in parts for leg in part.legs]))
+    for title, part in parts:
+        geometry = f", {_geometry(part)} legs" if part.parity_legs else ""
+        say(f"{heading(title)}  {format_size(part.length_bytes)}{geometry}")
+        for number, _ in enumerate(part.legs, start=1):
+            branch = "└─" if number == len(part.legs) else "├─"
+            say(f"{branch} {next(legs)}")
 
 
 def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
@@ -140,6 +188,8 @@ def show_placement(found: views.Placement) -> None:
     say(f"{'The volume fits' if found.fits else 'The volume does not fit'}: {found.reason}")
     if found.hint:
         say(f"hint: {found.hint}")
+    if found.raw_bytes:
+        say(f"It would occupy {format_size(found.raw_bytes)}; {may_fail(found.tolerated_failures)}")
     print_table(_VERDICT_COLUMNS, [_verdict_row(verdict) for verdict in found.disks])
 
 

@@ -2,6 +2,7 @@
 
 from enum import StrEnum
 
+from vastskyd.manager.derived.fault_tolerance import needed_legs
 from vastskyd.manager.rules import detached_repair
 from vastskyd.manager.rules.disk_health import disk_warnings
 from vastskyd.manager.rules.redundancy import is_lost
@@ -13,6 +14,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import leg_statuses, reachable, suspect_legs, volume_status
 from vastskyd.manager.state.pool_growth import stall_note
 from vastskyd.manager.state.pools import pool_report
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.cluster.records import (
     SERVING,
@@ -71,7 +73,9 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
     elif attachment is None and has_clones(volume) and (why := _restart_obstacle(context, volume)):
         return Health.UNAVAILABLE, why
     statuses = _leg_statuses(context, volume)
-    found = [_segment_health(context, volume, segment, statuses) for segment in volume.segments]
+    found = [
+        _segment_health(context, volume, segment, statuses) for segment in volume.active_segments()
+    ]
     found.append(_pool_health(context, volume))
     worst, why = max(found, key=lambda each: _ORDER.index(each[0]), default=(Health.REDUNDANT, ""))
     if worst is Health.REDUNDANT and _may_be_behind(volume):
@@ -126,7 +130,7 @@ def _segment_health(
     held = [e for e, f in statuses.items() if f.condition is LegCondition.HELD]
     of_segment = [leg.extent for leg in segment.legs]
     waiting = [extent for extent in of_segment if extent in held]
-    where = f"segment {segment.index}"
+    where = segment_name(volume, segment.index)
     if waiting:
         return Health.STALLED, f"{where}: writes wait for {_names(context, waiting)}"
     if statuses:
@@ -147,15 +151,21 @@ def _segment_health(
     missing = [extent for extent in of_segment if extent not in good]
     if not good:
         return Health.UNAVAILABLE, f"{where}: no in-sync leg is reachable"
+    if len(good) < (needed := needed_legs(segment)):
+        without = f"; without {_names(context, missing)}" if missing else ""
+        has = f"{len(good)} of {volume.copies_of(segment)} legs, and it needs {needed}"
+        return Health.UNAVAILABLE, f"{where}: {has}{without}"
     if advice := _only_suspect_legs(context, volume, segment):
         return Health.UNAVAILABLE, f"{where}: {advice}"
-    if not missing or len(good) >= volume.copies:  # a migration adds one
+    if not missing or len(good) >= volume.copies_of(segment):  # a migration adds one
         failed = [extent for extent in good if _disk_failed(context, extent)]
         if failed:
-            last = ": back up whatever is still readable" if failed == good else ""
-            message = f"a copy is on {_names(context, failed)}, which has failed{last}"
+            is_last = len(good) - len(failed) < needed
+            last = ": back up whatever is still readable" if is_last else ""
+            what = "leg" if segment.parity else "copy"
+            message = f"a {what} is on {_names(context, failed)}, which has failed{last}"
             return Health.DEGRADED, f"{where}: {message}"
-        if len(good) < volume.copies:
+        if len(good) < volume.copies_of(segment):
             return _lacking_legs(context, volume, segment)
         return Health.REDUNDANT, ""
     filling = [
@@ -181,18 +191,32 @@ def _only_suspect_legs(context: PlanningContext, volume: Volume, segment: Segmen
     if on is not None and on.forced:
         return ""
     present = [extent for extent in in_sync if reachable(context, extent)]
-    if suspect.keys().isdisjoint(present) or has_all_writes(len(in_sync), present, suspect):
+    if segment.parity or suspect.keys().isdisjoint(present):
+        return ""
+    if has_all_writes(len(in_sync), present, suspect):
         return ""
     user = volume.user_attachment()
     return stale_leg_advice(volume.name, suspect.values(), user.head if user else "HEAD")
 
 
 def _lacking_legs(context: PlanningContext, volume: Volume, segment: Segment) -> tuple[Health, str]:
-    """Returns the health of a segment that has fewer legs than the volume has copies."""
-    has = f"segment {segment.index}: {len(segment.legs)} of {volume.copies} copies"
+    """Returns the health of a segment that has fewer legs than it should."""
+    count = f"{len(segment.legs)} of {volume.copies_of(segment)}"
+    has = f"{segment_name(volume, segment.index)}: {count} {'legs' if segment.parity else 'copies'}"
     if segment.layout is None and (absent := absent_nodes(context)):
         return Health.DEGRADED, f"{has} while {describe_absences(context, absent)}"
     return Health.REBUILDING, has
+
+
+def segment_name(volume: Volume, index: int) -> str:
+    """Returns how messages name a data segment or journal."""
+    if not is_journal(index):
+        return f"segment {index}"
+    for segment in volume.all_segments():
+        for parity in (segment.parity, segment.change and segment.change.parity):
+            if parity and parity.journal == index:
+                return f"journal of segment {segment.index}"
+    return "journal"
 
 
 def lacks_rebuild_space(context: PlanningContext, volume: Volume, segment: Segment) -> bool:

@@ -292,7 +292,7 @@ def _lacking_space(look: Look, shown: Sequence[tuple[Volume, Health]]) -> Steps:
     lacking = set()
     for volume, health in shown:
         if health is not Health.REDUNDANT and any(
-            lacks_rebuild_space(context, volume, segment) for segment in volume.segments
+            lacks_rebuild_space(context, volume, segment) for segment in volume.active_segments()
         ):
             lacking.add(volume.id)
         if (yield None):

@@ -11,6 +11,7 @@ from vastskyd.manager.derived.health import (
     Health,
     Healths,
     lacks_rebuild_space,
+    segment_name,
     smart_warnings,
 )
 from vastskyd.manager.derived.store_views import store_problems
@@ -111,7 +112,7 @@ def _only_cause(context: PlanningContext, volume: Volume) -> tuple[SubjectType, 
     """Returns the unavailable host or disk that holds all of the volume's missing copies, provided
     that they can be rebuilt elsewhere."""
     causes: set[tuple[SubjectType, str]] = set()
-    for segment in volume.segments:
+    for segment in volume.active_segments():
         for leg in segment.legs:
             disk = context.records.disk_of(leg.extent)
             if reachable(context, leg.extent):
@@ -270,11 +271,11 @@ def _legs_on_one_host(context: PlanningContext, volume: Volume) -> list[str]:
     """Returns a sentence for each host that has several legs of a segment. This happens when a disk
     was moved there, or when `--failure-domain host` was set afterwards."""
     messages = []
-    for segment in volume.segments:
+    for segment in volume.active_segments():
         nodes = [context.node_of(leg.extent) for leg in segment.legs]
         for node in sorted({node for node in nodes if node is not None and nodes.count(node) > 1}):
             messages.append(
-                f"volume {volume.name}, segment {segment.index}: {nodes.count(node)} of its"
-                f" {len(nodes)} legs are on {node}"
+                f"volume {volume.name}, {segment_name(volume, segment.index)}:"
+                f" {nodes.count(node)} of its {len(nodes)} legs are on {node}"
             )
     return messages

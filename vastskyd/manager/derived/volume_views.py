@@ -5,10 +5,16 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
 from vastskyd.manager.derived.backup_views import backup_statuses
+from vastskyd.manager.derived.fault_tolerance import (
+    needed_legs,
+    planned_failures,
+    tolerated_failures,
+)
 from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.rules.copy_changes import change_note
 from vastskyd.manager.state.backups import volumes_with_plans
+from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.pools import is_thin, pool_report
@@ -23,11 +29,12 @@ from vastskyd.model.api.views import (
     VolumeList,
     VolumeView,
 )
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import AttachmentState, Leg, Segment, Volume, VolumeState
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
-from vastskyd.model.segment_layout import guarded_length
+from vastskyd.model.segment_layout import leg_data_length
 from vastskyd.model.state.reported_state import LegCondition, LegStatus
 
 
@@ -136,7 +143,7 @@ def _sort_key(context: PlanningContext, order: VolumeOrder) -> Callable[[Volume]
         case VolumeOrder.SIZE:
             return lambda volume: f"{volume.size_bytes:020}"
         case VolumeOrder.COPIES:
-            return lambda volume: f"{volume.copies:03}"
+            return lambda volume: f"{planned_failures(volume.layout, volume.copies) + 1:03}"
         case VolumeOrder.HEAD:
             return lambda volume: "" if (on := volume.user_attachment()) is None else on.head
         case VolumeOrder.CREATED:
@@ -204,6 +211,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
     attachment = None if volume.restoring else volume.user_attachment()
     nowhere = attachment is None or attachment.state is AttachmentState.UNFENCED
     restoring = "it is being restored from a backup" if volume.restoring else ""
+    parity_legs = LAYOUTS[volume.layout].parity_legs
     return VolumeView(
         id=volume.id,
         name=volume.name,
@@ -217,16 +225,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         attachment=None if attachment is None else attachment.state,
         device="" if nowhere else volume_device(volume.name),
         message="; ".join(filter(None, (why, change_note(context, volume), restoring))),
-        segments=tuple(
-            SegmentView(
-                index=segment.index,
-                length_bytes=segment.length_bytes,
-                legs=tuple(
-                    _leg_view(context, segment, leg, statuses) for leg in segment.all_legs()
-                ),
-            )
-            for segment in (() if brief else volume.segments)
-        ),
+        segments=() if brief else _segment_views(context, volume.segments, statuses),
         scrubbed=volume.scrubbed,
         sector_bytes=sector_bytes(context, volume),
         created_s=volume.created_s,
@@ -241,6 +240,36 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         backups=backup_statuses(context, volume),
         served_address="" if volume.serving is None else volume.serving.address,
         service=service_view(context, volume),
+        data_legs=volume.copies - parity_legs if parity_legs else 0,
+        parity_legs=parity_legs,
+        auto_legs=volume.auto_legs,
+        journals=() if brief else _segment_views(context, volume.journals, statuses),
+        raw_bytes=_raw_bytes(context, volume),
+        tolerated_failures=tolerated_failures(context, volume),
+    )
+
+
+def _raw_bytes(context: PlanningContext, volume: Volume) -> int:
+    legs = (leg for segment in volume.stored_segments() for leg in segment.all_legs())
+    own = (
+        context.records.extents.get(leg.extent) for leg in legs if not is_on_source(context, leg)
+    )
+    return sum(extent.length_bytes for extent in own if extent is not None)
+
+
+def _segment_views(
+    context: PlanningContext, segments: tuple[Segment, ...], statuses: dict[ExtentId, LegStatus]
+) -> tuple[SegmentView, ...]:
+    return tuple(
+        SegmentView(
+            index=segment.index,
+            length_bytes=segment.length_bytes,
+            legs=tuple(_leg_view(context, segment, leg, statuses) for leg in segment.all_legs()),
+            data_legs=segment.parity.data_legs if segment.parity else 0,
+            parity_legs=segment.parity.parity_legs if segment.parity else 0,
+            journal=segment.parity.journal if segment.parity else 0,
+        )
+        for segment in segments
     )
 
 
@@ -269,6 +298,8 @@ def _leg_view(
     extent, disk = context.records.extents.get(leg.extent), context.records.disk_of(leg.extent)
     status = statuses.get(leg.extent)
     filling = status is not None and status.condition is LegCondition.RECOVERING
+    # A layout change reports its progress through the whole segment, a rebuild through one leg.
+    data_legs = needed_legs(segment) if leg in segment.legs else 1
     return LegView(
         node=NodeId("") if disk is None else disk.node,
         disk_path=disk.path if disk is not None else "",
@@ -276,6 +307,6 @@ def _leg_view(
         condition="" if status is None else status.condition.value,
         reachable=reachable(context, leg.extent),
         done_bytes=0 if status is None else status.done_bytes,
-        total_bytes=guarded_length(segment.length_bytes) if filling else 0,
+        total_bytes=leg_data_length(segment.length_bytes, data_legs) if filling else 0,
         offset_bytes=0 if extent is None else extent.offset_bytes,
     )

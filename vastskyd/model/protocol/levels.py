@@ -11,9 +11,12 @@ from typing import Any, Final, get_args
 
 import msgspec
 
+from vastskyd.model.api.views import VolumeView
 from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.ondisk.disk_metadata import ExtentRecord
 from vastskyd.model.record import Record
 
 OLDEST: Final = 0
@@ -22,7 +25,7 @@ LEVEL: Final = 2
 """The level of this release. A feature gate compares with the level that introduced the feature,
 never with this one."""
 
-ADDED_LAYOUTS: Final = {Layout.MIRROR: 1}
+ADDED_LAYOUTS: Final = {Layout.MIRROR: 1, Layout.RAID5: 2, Layout.RAID6: 2}
 """The layouts that older releases do not support, with the level that introduced each.
 
 An older release would reject an answer that contains one, so it receives the default layout
@@ -50,10 +53,16 @@ ADDED_JOB_KINDS: Final = {
 kind that older releases receive instead.
 """
 
-# From these levels on, peers ignore unknown fields and support all layouts, or all job kinds.
-# Converting records for them would cost time and add default values to sparse records.
-_UNCONVERTED_FROM: Final = max(ADDED_LAYOUTS.values())
-_JOBS_UNCONVERTED_FROM: Final = max(since for since, _ in ADDED_JOB_KINDS.values())
+# From this level on, peers ignore unknown fields. Converting records for them would cost time and
+# add default values to sparse records, so it is limited to those that can contain one of _NEWER.
+_UNCONVERTED_FROM: Final = 1
+# The types that can carry a job kind or layout that such a peer lacks. A desired state has only
+# layouts that its host has reported, and a report lists them as plain strings.
+_NEWER: Final = (JobKind, VolumeView, ExtentRecord)
+_ALL_KNOWN_FROM: Final = max(
+    *ADDED_LAYOUTS.values(), *(since for since, _ in ADDED_JOB_KINDS.values())
+)
+_PARITY_FROM: Final = ADDED_LAYOUTS[Layout.RAID5]
 _PLAIN: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
@@ -93,7 +102,10 @@ def adapt(value: Any, level: int | None) -> Any:
     if type(value) in _PLAIN or (level is not None and _is_understood(value, level)):
         return value
     if isinstance(value, Record):
-        return _adapt_record(value, level)
+        if level is not None and level < _PARITY_FROM:
+            value = _without_parity(value)
+        is_plain = level and isinstance(value, VolumeView | ExtentRecord)
+        return value if is_plain else _adapt_record(value, level)
     if isinstance(value, Layout) and level is not None and not _knows_layout(value, level):
         return DEFAULT_LAYOUT
     if isinstance(value, JobKind) and level is not None and value in ADDED_JOB_KINDS:
@@ -106,20 +118,41 @@ def adapt(value: Any, level: int | None) -> Any:
     return value
 
 
+def _without_parity(record: Record) -> Record:
+    """Presents a volume with parity as the mirror that tolerates as many failures.
+
+    Raises ConflictError for disk metadata, from which a manager would rebuild such a mirror.
+    """
+    if isinstance(record, ExtentRecord) and (record.parity or is_journal(record.segment)):
+        raise _unknown("parity")
+    if not isinstance(record, VolumeView) or not record.parity_legs:
+        return record
+    note = (
+        f"its layout is {record.layout} with {record.data_legs}+{record.parity_legs} legs;"
+        " upgrade vastskyd on this host to see that"
+    )
+    return msgspec.structs.replace(
+        record,
+        layout=DEFAULT_LAYOUT,
+        copies=record.parity_legs + 1,
+        message="; ".join(filter(None, (record.message, note))),
+    )
+
+
 def _is_understood(value: Any, level: int) -> bool:
-    if level < _UNCONVERTED_FROM or level >= _JOBS_UNCONVERTED_FROM:
+    if level < _UNCONVERTED_FROM or level >= _ALL_KNOWN_FROM:
         return level >= _UNCONVERTED_FROM
     kind: type = type(value)
-    return not (isinstance(value, tuple | list | dict) or _has_job_kind(kind))
+    return not (isinstance(value, tuple | list | dict) or _has_newer(kind))
 
 
 @cache
-def _has_job_kind(kind: Any) -> bool:
-    """Returns whether a value of this type can contain a JobKind."""
+def _has_newer(kind: Any) -> bool:
+    """Returns whether a value of this type can contain one of _NEWER."""
     parts = get_args(kind)
     if not parts and isinstance(kind, type) and issubclass(kind, Record):
         parts = tuple(field.type for field in msgspec.structs.fields(kind))
-    return kind is JobKind or any(map(_has_job_kind, parts))
+    return kind in _NEWER or any(map(_has_newer, parts))
 
 
 def _adapt_record(record: Record, level: int | None) -> Any:

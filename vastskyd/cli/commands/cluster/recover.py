@@ -136,7 +136,7 @@ def _show(view: views.RecoveryView) -> None:
                 (
                     volume.name,
                     format_size(volume.size_bytes),
-                    str(volume.copies),
+                    "" if volume.parity_legs else str(volume.copies),
                     volume.head,
                     f"{volume.legs_seen} of {volume.legs}",
                 )

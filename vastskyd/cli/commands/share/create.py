@@ -8,13 +8,8 @@ import click
 
 from vastskyd.cli.commands.share.common import NETWORK, change_share, nfs_networks, standby_heads
 from vastskyd.cli.commands.volume.arguments import name_argument
-from vastskyd.cli.commands.volume.group import (
-    WithSize,
-    copies_for,
-    copies_option,
-    layout_option,
-    size_argument,
-)
+from vastskyd.cli.commands.volume.group import WithSize, size_argument
+from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import (
@@ -29,7 +24,7 @@ from vastskyd.cli.options import (
 from vastskyd.cli.output.share import show_started
 from vastskyd.cli.output.text import print_json
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import Layout, Transport
+from vastskyd.model.cluster.records import Transport
 
 
 def _share_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -70,8 +65,7 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
 @click.argument("name")
 @size_argument
 @_share_options
-@copies_option
-@layout_option
+@layout_options
 @option("--transport", field=requests.CreateVolume.transport, type=choice(Transport),
         default_text="the cluster's")  # fmt: skip
 @option("--thin", field=requests.CreateShare.thin, is_flag=True)
@@ -82,8 +76,7 @@ def create(
     name: str,
     size: int,
     settings: dict[str, Any],
-    copies: int | None,
-    layout: str,
+    shape: Shape,
     transport: str | None,
     thin: bool,
     options: RequestOptions,
@@ -108,10 +101,9 @@ def create(
     request = requests.CreateShare(
         name=name,
         size_bytes=size,
-        copies=copies_for(copies, Layout(layout)),
-        layout=Layout(layout),
         transport=Transport(transport) if transport else None,
         thin=thin,
+        **shape,
         **settings,
     )
     _start(options.apply(request), as_json=as_json, no_wait=no_wait)

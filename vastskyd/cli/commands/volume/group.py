@@ -13,6 +13,7 @@ from vastskyd.cli.commands.volume.arguments import (
     names_argument,
     split_name,
 )
+from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.commands.volume.local_attach import ask_volume, this_head
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
@@ -36,11 +37,19 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import paint, print_json, require_terminal
-from vastskyd.cli.output.volume import health, show_placement, show_snapshot, show_volume
+from vastskyd.cli.output.volume import (
+    copies_cell,
+    health,
+    layout_cell,
+    may_fail_cell,
+    raw_cell,
+    show_placement,
+    show_snapshot,
+    show_volume,
+)
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import COPIES_MAX, Layout, Transport
+from vastskyd.model.cluster.records import Transport
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
@@ -49,20 +58,12 @@ if TYPE_CHECKING:
 
 # Takes several words, so that "10 G" is accepted.
 size_argument = click.argument("size", nargs=-1, required=True, metavar="SIZE", callback=size_bytes)
-copies_option = option(
-    "--copies", field=requests.CreateVolume.copies, type=click.IntRange(1, COPIES_MAX), metavar="N",
-    default_text="2, or 1 with --layout linear",
-)  # fmt: skip
-layout_option = option(
-    "--layout", field=requests.CreateVolume.layout, type=choice(Layout), default="raid1",
-    show_default=True,
-)  # fmt: skip
 
 
 _COLUMNS = (
     Column("VOLUME"), Column("SIZE", spare=3), Column("COPIES", spare=4), Column("LAYOUT", spare=5),
-    Column("HEALTH"), Column("HEAD", spare=1), Column("STATE", spare=2),
-    Column("MESSAGE", least=24),
+    Column("HEALTH"), Column("HEAD", spare=1), Column("STATE", spare=2), Column("RAW", spare=7),
+    Column("MAY FAIL", spare=6), Column("MESSAGE", least=24),
 )  # fmt: skip
 
 
@@ -70,8 +71,8 @@ _COLUMNS = (
 def volume() -> None:
     """Create, attach, change and delete volumes.
 
-    A volume is attached to one node at a time, its head. It is divided into segments, and each copy
-    of a segment is called a leg.
+    A volume is attached to one node at a time, its head. It is divided into segments, and each
+    segment is stored on several legs: as complete copies, or striped with parity.
     """
 
 
@@ -122,8 +123,11 @@ def list_(
 
     With --json: VolumeList.
     \f
-    The health `redundant` means that all copies are in sync. `single-copy` is a healthy volume with
+    The health `redundant` means that all legs are in sync. `single-copy` is a healthy volume with
     one copy, which is lost if its disk fails.
+
+    A layout with parity is shown with its data and parity legs, as in `raid5(3+1)`. RAW is the
+    space on the disks. MAY FAIL is how many more storage hosts may fail without loss of data.
     """
     request = requests.ListVolumes(
         match=match, head=head, unwell=unwell, attached=attached, detached=detached
@@ -143,7 +147,8 @@ def _row(view: views.VolumeView) -> tuple[str, ...]:
     size = format_size(view.size_bytes)
     state = paint(view.attachment or view.state)
     return (
-        view.name, size, str(view.copies), view.layout, health(view), view.head, state, view.message
+        view.name, size, copies_cell(view), layout_cell(view), health(view), view.head, state,
+        raw_cell(view), may_fail_cell(view), view.message,
     )  # fmt: skip
 
 
@@ -197,8 +202,7 @@ class WithSize(click.Command):
 @volume.command(cls=WithSize)
 @click.argument("name")
 @size_argument
-@copies_option
-@layout_option
+@layout_options
 @option("--standby", field=requests.CreateVolume.standby, multiple=True, metavar="HEAD",
         shell_complete=head_names)  # fmt: skip
 @option("--transport", field=requests.CreateVolume.transport, type=choice(Transport),
@@ -211,8 +215,7 @@ class WithSize(click.Command):
 def create(
     name: str,
     size: int,
-    copies: int | None,
-    layout: str,
+    shape: Shape,
     standby: tuple[str, ...],
     transport: str | None,
     thin: bool,
@@ -228,7 +231,8 @@ def create(
     \b
     Examples:
       vastskyctl volume create data 100G --attach
-      vastskyctl volume create archive 2T --copies 3
+      vastskyctl volume create db 2T --copies 3
+      vastskyctl volume create archive 3T --layout raid5 --legs 4
       vastskyctl volume create mail 50G --standby head1 --standby head2
       vastskyctl volume create scratch 1T --thin
 
@@ -237,20 +241,21 @@ def create(
     Prefer `raid1` to `mirror`: a `mirror` volume cannot be scrubbed, and a leg that returns after
     an outage is resynchronized in full.
 
+    `raid5` and `raid6` need less space than mirrors, and suit data that is mostly read. Small
+    writes are slower, and a leg that returns after an outage is rebuilt in full.
+
     A thin volume initially allocates an eighth of its size, at most 1 GiB. It may be larger than
     the disks; if they fill up, writes block.
     """
     if attach and no_wait:
         raise click.UsageError("--attach cannot be combined with --no-wait")
-    chosen = Layout(layout)
     request = requests.CreateVolume(
         name=name,
         size_bytes=size,
-        copies=copies_for(copies, chosen),
-        layout=chosen,
         standby=tuple(NodeId(head) for head in standby),
         transport=Transport(transport) if transport else None,
         thin=thin,
+        **shape,
     )
     with connect() as client:
         if not attach or options.dry_run:
@@ -260,30 +265,25 @@ def create(
         run_in_sequence(client, (options.apply(request), then), as_json=as_json)
 
 
-def copies_for(asked: int | None, layout: Layout) -> int:
-    return asked or (2 if LAYOUTS[layout].redundant else 1)
-
-
 @volume.command(cls=WithSize)
 @size_argument
-@copies_option
-@layout_option
+@layout_options
 @json_option
-def explain(size: int, copies: int | None, layout: str, as_json: bool) -> None:
+def explain(size: int, shape: Shape, as_json: bool) -> None:
     """Show whether a volume of SIZE would fit, with the reason for each disk.
 
     \b
-    Example:
+    Examples:
       vastskyctl volume explain 2T --copies 3
+      vastskyctl volume explain 2T --layout raid6
 
     With --json: Placement.
     \f
     The output includes the largest size that currently fits. Each segment needs some space for
     metadata, so a 10 GiB volume does not fit into exactly 10 GiB of free space.
     """
-    chosen = Layout(layout)
     request = requests.ExplainPlacement(
-        size_bytes=size, copies=copies_for(copies, chosen), layout=chosen
+        size_bytes=size, copies=shape["copies"], layout=shape["layout"], legs=shape["legs"]
     )
     with connect() as client:
         found = client.ask(request, views.Placement)
@@ -378,23 +378,36 @@ def _confirm_fencing(client: "Client", request: requests.FailoverVolume) -> None
 
 @volume.command()
 @names_argument
+@option("--rewrite-parity", field=requests.ScrubVolume.rewrite_parity, is_flag=True)
 @change_options
 @no_wait_option
 @json_option
-def scrub(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_json: bool) -> None:
-    """Verify that the copies of attached volumes are identical.
+def scrub(
+    names: tuple[str, ...],
+    rewrite_parity: bool,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Verify the copies or the parity of attached volumes.
 
     The volumes stay online. With three or more copies, a mismatch is repaired if a majority agrees;
     otherwise it is reported. The job's message has the result. Volumes with the layout `mirror`
     cannot be scrubbed.
 
     \b
-    Example:
+    Examples:
       vastskyctl volume scrub data
+      vastskyctl volume scrub archive --rewrite-parity
 
     With --json: Job; JobList for several volumes.
+    \f
+    Parity cannot tell which leg is wrong, so a parity mismatch is only reported. Verify the data
+    first, because --rewrite-parity makes the parity match the data even if the data is wrong.
     """
-    changes = options.apply_each({name: requests.ScrubVolume(volume=name) for name in names})
+    changes = options.apply_each(
+        {name: requests.ScrubVolume(volume=name, rewrite_parity=rewrite_parity) for name in names}
+    )
     with connect() as client:
         start_jobs(client, changes, as_json=as_json, no_wait=no_wait)
 

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 import click
 
 from vastskyd.cli.commands.volume.arguments import name_argument
+from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_count, legs_option
 from vastskyd.cli.commands.volume.local_attach import ask_volume
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
@@ -34,6 +35,7 @@ _KEEP = 24
 @option("--copies", field=requests.SetCopies.copies, type=click.IntRange(1, COPIES_MAX),
         metavar="N")  # fmt: skip
 @option("--layout", field=requests.SetLayout.layout, type=choice(Layout))
+@legs_option("unchanged, or the number of storage hosts")
 @option("--standby", field=requests.SetStandby.heads, multiple=True, metavar="HEAD",
         shell_complete=head_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
@@ -52,6 +54,7 @@ def set_(
     no_standby: bool,
     copies: int | None,
     layout: str | None,
+    legs: Legs,
     transport: str | None,
     every_s: float | None,
     keep: int | None,
@@ -59,7 +62,7 @@ def set_(
     no_wait: bool,
     as_json: bool,
 ) -> None:
-    """Change a volume's copies, layout, standby heads, transport or snapshot schedule.
+    """Change a volume's copies, layout, legs, standby heads, transport or snapshot schedule.
 
     All settings can be changed online. New copies are synchronized in the background. When the
     number of copies is reduced, copies on failing or retiring disks are removed first, then copies
@@ -68,20 +71,22 @@ def set_(
     \b
     Examples:
       vastskyctl volume set data --copies 3
-      vastskyctl volume set data --layout mirror
+      vastskyctl volume set data --layout raid6
+      vastskyctl volume set archive --legs 5
+      vastskyctl volume set archive --layout raid1 --copies 2
       vastskyctl volume set data --standby head1 --standby head2
       vastskyctl volume set data --no-standby
       vastskyctl volume set data --transport iscsi
       vastskyctl volume set data --snapshot-every 1h --keep 24
 
-    With --json: VolumeView; Job with --copies or --layout.
+    With --json: VolumeView; Job with --copies, --layout or --legs.
     \f
     A removed copy is wiped before its space is reused. Adding a copy to a `linear` volume converts
     it to `raid1`; converting to `linear` requires `--copies 1`.
 
-    A layout change copies the volume one segment at a time, without reducing redundancy. It needs
-    free space for all copies of one segment (64 GiB each by default). A new --copies or --layout
-    supersedes a change in progress.
+    A change of the layout or of the number of legs copies the volume one segment at a time, without
+    reducing redundancy. It needs free space for all new legs of one segment (64 GiB of data by
+    default). A new --copies, --layout or --legs supersedes a change in progress.
 
     A transport change switches one leg at a time, and I/O to that leg pauses for a few seconds.
 
@@ -92,32 +97,33 @@ def set_(
     if standby or no_standby:
         heads = tuple(NodeId(head) for head in standby)
         changes["standby"] = requests.SetStandby(volume=name, heads=heads)
-    changes |= _leg_changes(name, copies, layout, transport)
+    if transport:
+        by = Transport(transport)
+        changes["transport"] = requests.SetVolumeTransport(volume=name, transport=by)
+    reshaped = copies or layout or legs != NO_LEGS
     scheduled = every_s is not None or keep is not None
-    if (standby and no_standby) or not (changes or scheduled):
+    if (standby and no_standby) or not (changes or reshaped or scheduled):
         raise click.UsageError(
-            "specify at least one of --copies N, --layout, --transport, --snapshot-every TIME,"
-            " and either --standby HEAD or --no-standby"
+            "specify at least one of --copies N, --layout, --legs N, --transport,"
+            " --snapshot-every TIME, and either --standby HEAD or --no-standby"
         )
     with connect() as client:
+        if reshaped:
+            changes["copies"] = _reshape(client, name, copies, layout, legs)
         if scheduled:
             changes["snapshots"] = _schedule(client, name, every_s, keep)
         _send(client, name, options.apply_each(changes), no_wait=no_wait, as_json=as_json)
 
 
-def _leg_changes(
-    name: str, copies: int | None, layout: str | None, transport: str | None
-) -> dict[str, requests.ChangeRequest]:
-    changes: dict[str, requests.ChangeRequest] = {}
-    if transport:
-        by = Transport(transport)
-        changes["transport"] = requests.SetVolumeTransport(volume=name, transport=by)
-    if layout:
-        of = Layout(layout)
-        changes["copies"] = requests.SetLayout(volume=name, layout=of, copies=copies or 0)
-    elif copies:
-        changes["copies"] = requests.SetCopies(volume=name, copies=copies)
-    return changes
+def _reshape(
+    client: "Client", name: str, copies: int | None, layout: str | None, legs: Legs
+) -> requests.ChangeRequest:
+    """Returns the request for --copies, --layout and --legs."""
+    if copies and not layout and legs == NO_LEGS:
+        return requests.SetCopies(volume=name, copies=copies)
+    chosen = Layout(layout) if layout else ask_volume(client, name).layout
+    check_count(chosen, copies, legs)
+    return requests.SetLayout(volume=name, layout=chosen, copies=copies or 0, **legs)
 
 
 def _schedule(

@@ -44,11 +44,15 @@ class CreateShare(NewShare):
     copies: int = 2
     """The number of copies (replicas), each on a different host or disk."""
     layout: Layout = DEFAULT_LAYOUT
-    """How the copies are mirrored, as for a volume."""
+    """How the data is protected, as for a volume."""
     transport: Transport | None = None
     """The protocol that heads use to reach remote legs. Omit it for the cluster's default."""
     thin: bool = False
     """Use thin provisioning: allocate part of the size now, and more as data is written."""
+    legs: int = 0
+    """With parity: the number of legs, each on a different host; 0 uses all hosts."""
+    auto_legs: bool = False
+    """With parity: use all hosts, and add a leg when a host is added."""
 
 
 class ShareVolume(NewShare):

@@ -88,10 +88,12 @@ class CreateVolume(ChangeRequest):
     size_bytes: int
     """The size in bytes: at least 8 MiB, rounded up to a whole MiB."""
     copies: int = 2
-    """The number of copies (replicas), each on a different host or disk."""
+    """The number of copies (replicas), each on a different host or disk. API: Ignored with parity.
+    """
     layout: Layout = DEFAULT_LAYOUT
-    """How the copies are mirrored: `raid1` uses md, `mirror` uses device-mapper (for heads without
-    md), and `linear` is a single copy without redundancy."""
+    """How the data is protected: `raid1` mirrors it with md, `mirror` with device-mapper (for heads
+    without md), `raid5` and `raid6` stripe it with one or two parity legs, and `linear` is a single
+    copy without redundancy."""
     standby: tuple[NodeId, ...] = ()
     """Heads to fail over to if the volume's head becomes unreachable, in order of preference."""
     transport: Transport | None = None
@@ -300,9 +302,13 @@ class FailoverVolume(ChangeRequest):
 
 
 class ScrubVolume(ChangeRequest):
-    """Compares a volume's copies, and repairs mismatches from the majority."""
+    """Verifies a volume's copies or parity. Copies that differ are repaired from the majority."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2}
 
     volume: str
+    rewrite_parity: bool = False
+    """Recompute parity that does not match the data. The data stays as it is."""
 
 
 class DetachVolume(ChangeRequest):
@@ -314,9 +320,13 @@ class DetachVolume(ChangeRequest):
 class ExplainPlacement(UserRequest):
     """Reports whether a volume would fit, with a reason for each disk."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"legs": 2}
+
     size_bytes: int
     """The size of the planned volume in bytes."""
     copies: int = 2
     """Its number of copies."""
     layout: Layout = DEFAULT_LAYOUT
     """Its layout."""
+    legs: int = 0
+    """With parity: its number of legs; 0 uses all hosts."""

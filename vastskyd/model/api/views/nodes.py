@@ -175,7 +175,13 @@ class DiskVerdict(Record):
 class Placement(Record):
     """Whether a volume would fit, and why."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"largest_bytes": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "largest_bytes": 1,
+        "data_legs": 2,
+        "parity_legs": 2,
+        "raw_bytes": 2,
+        "tolerated_failures": 2,
+    }
 
     fits: bool
     """Whether the volume fits."""
@@ -186,4 +192,12 @@ class Placement(Record):
     disks: tuple[DiskVerdict, ...]
     """All enrolled disks."""
     largest_bytes: int = 0
-    """The largest size that fits now with the same number of copies; 0 if none does."""
+    """The largest size that fits now with the same layout and number of legs; 0 if none does."""
+    data_legs: int = 0
+    """With parity: the number of data legs; else 0."""
+    parity_legs: int = 0
+    """With parity: the number of parity legs; else 0."""
+    raw_bytes: int = 0
+    """The space that the volume would occupy, including journals; 0 if it does not fit."""
+    tolerated_failures: int | None = None
+    """How many storage hosts could fail without loss of data; none if the volume does not fit."""

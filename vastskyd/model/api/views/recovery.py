@@ -1,10 +1,15 @@
 """Defines the views of the recovery of the manager's database."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.record import Duration, Record
 
 
 class RecoveredVolume(Record):
     """A volume that was found on the disks."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"parity_legs": 2}
 
     name: str
     """The volume's name."""
@@ -18,6 +23,8 @@ class RecoveredVolume(Record):
     """The number of the volume's legs."""
     legs_seen: int
     """The number of legs on disks that were found."""
+    parity_legs: int = 0
+    """How many of each segment's legs are parity legs."""
 
 
 class RecoveryView(Record):

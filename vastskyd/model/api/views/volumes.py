@@ -18,7 +18,7 @@ from vastskyd.model.record import Duration, PointInTime, Record
 
 
 class LegView(Record):
-    """One copy of a segment."""
+    """One copy of a segment, or with parity its share of the data and parity."""
 
     ADDED: ClassVar[Mapping[str, int]] = {"offset_bytes": 1}
 
@@ -42,14 +42,22 @@ class LegView(Record):
 
 
 class SegmentView(Record):
-    """A part of a volume with its own copies."""
+    """A part of a volume, or a journal, with its own legs."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"data_legs": 2, "parity_legs": 2, "journal": 2}
 
     index: int
-    """The segment's number, from 0."""
+    """The segment's number, from 0. Journals are numbered from 5000."""
     length_bytes: int
     """The segment's length."""
     legs: tuple[LegView, ...]
-    """The segment's copies. During a layout change, the new or the former legs follow."""
+    """The segment's legs. During a layout change, the new or the former legs follow."""
+    data_legs: int = 0
+    """With parity: how many of the legs are needed to read and write; else 0."""
+    parity_legs: int = 0
+    """With parity: how many of the legs may be lost; else 0."""
+    journal: int = 0
+    """With parity: the `index` of the segment's journal; else 0."""
 
 
 class ChangedRange(Record):
@@ -172,6 +180,12 @@ class VolumeView(Record):
         "served_address": 2,
         "service": 2,
         "backups": 2,
+        "data_legs": 2,
+        "parity_legs": 2,
+        "auto_legs": 2,
+        "journals": 2,
+        "raw_bytes": 2,
+        "tolerated_failures": 2,
     }
 
     id: VolumeId
@@ -179,9 +193,9 @@ class VolumeView(Record):
     name: str
     """The volume's name, as in `/dev/vastsky/NAME`."""
     size_bytes: int
-    """The volume's size, as requested."""
+    """The volume's usable size, as requested."""
     copies: int
-    """The number of legs of each segment."""
+    """The number of legs of each segment. They are complete copies only without parity."""
     layout: Layout
     """How the data is distributed over the legs."""
     state: VolumeState
@@ -232,6 +246,19 @@ class VolumeView(Record):
     """The volume's services; none if it is not served."""
     backups: tuple[BackupStatus, ...] = ()
     """The volume's backup schedules and last results, for each target."""
+    data_legs: int = 0
+    """With parity: the number of data legs, as in 3+1; else 0. During a change, the new number."""
+    parity_legs: int = 0
+    """1 for `raid5`, 2 for `raid6`, else 0."""
+    auto_legs: bool = False
+    """Whether the volume gets another leg when a storage host is added."""
+    journals: tuple[SegmentView, ...] = ()
+    """The mirrored write journals of the segments with parity."""
+    raw_bytes: int = 0
+    """The space that the volume occupies on the disks, including journals; 0 if unknown."""
+    tolerated_failures: int | None = None
+    """How many more storage hosts may fail without loss of data; none if the manager runs an older
+    release."""
 
 
 class ServedAt(Record):

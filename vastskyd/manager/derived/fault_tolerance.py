@@ -1,0 +1,58 @@
+"""Counts how many more storage hosts may fail before a volume loses data."""
+
+from collections import Counter
+from collections.abc import Iterable
+
+from vastskyd.manager.state.clones import is_on_source, source_of
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import leg_statuses, reachable
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.records import Layout, Segment, Volume
+from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.state.reported_state import LegCondition
+
+_NOT_CURRENT = (LegCondition.OUT, LegCondition.HELD, LegCondition.RECOVERING)
+
+
+def planned_failures(layout: Layout, legs: int) -> int:
+    """Returns how many hosts may fail if all legs are in sync and on different hosts."""
+    return legs - LAYOUTS[layout].data_legs(legs)
+
+
+def failures_on(hosts: Iterable[NodeId | None], needed: int) -> int:
+    """Returns how many hosts may fail while `needed` legs remain, given the host of each leg. The
+    hosts with the most legs fail first.
+
+    >>> failures_on("abcd", 3), failures_on("aab", 1), failures_on("aabc", 3)
+    (1, 1, 0)
+    """
+    legs = sorted(Counter(hosts).values())
+    failures = 0
+    while sum(legs[: -1 - failures]) >= needed:
+        failures += 1
+    return failures
+
+
+def tolerated_failures(context: PlanningContext, volume: Volume) -> int:
+    """Returns the number for the weakest segment or journal. A clone that is still being copied
+    also depends on its source."""
+    statuses = leg_statuses(context, volume).items()
+    stale = {extent for extent, status in statuses if status.condition in _NOT_CURRENT}
+    found = [
+        _of_segment(context, segment, stale)
+        for segment in volume.active_segments()
+        if not any(is_on_source(context, leg) for leg in segment.legs)
+    ]
+    if (source := source_of(context, volume)) is not None:
+        found.append(tolerated_failures(context, source))
+    return min(found, default=0)
+
+
+def _of_segment(context: PlanningContext, segment: Segment, stale: set[ExtentId]) -> int:
+    current = (each for each in segment.in_sync() if each not in stale and reachable(context, each))
+    return failures_on(map(context.node_of, current), needed_legs(segment))
+
+
+def needed_legs(segment: Segment) -> int:
+    """Returns how many legs hold all of the segment's data."""
+    return 1 if segment.parity is None else segment.parity.data_legs
