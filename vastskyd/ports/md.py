@@ -27,7 +27,8 @@ class MdArray(msgspec.Struct, frozen=True):
 
     `level` is 1, 5 or 6. A parity array's `journal` is the kernel name of its journal device, which
     is not among `members`. `broken`: md has failed the journal or too many members, and fails I/O.
-    `paused`: a rebuild or check waits for resume_sync. The sync progress counts bytes of one leg.
+    `paused`: a sync of any kind needs resume_sync, possibly not for the first time. The sync
+    progress counts bytes of one leg. `writes_held` and `slow_bitmap` are never set.
     """
 
     device: str
@@ -58,7 +59,7 @@ class ParityGeometry(msgspec.Struct, frozen=True):
 
 
 class CheckStatus(msgspec.Struct, frozen=True):
-    """The state of the last start_check. If `complete`, it finished, and about `mismatch_bytes`
+    """The state of the last check or repair. If `complete`, it finished, and about `mismatch_bytes`
     differed (never 0 if anything did). If neither `running` nor `complete`, it was interrupted."""
 
     running: bool
@@ -102,15 +103,33 @@ class Md(Protocol):
         The array is read-only until make_writable."""
 
     async def assemble_parity(
-        self, uuid: str, name: str, legs: tuple[str, ...], journal: str
+        self,
+        uuid: str,
+        name: str,
+        legs: tuple[str, ...],
+        journal: str,
+        *,
+        whole_set: bool = False,
+        discard_journal: bool = False,
     ) -> str:
-        """Assembles a parity array, never by force, and returns its path. This replays the journal,
-        so the previous head must be fenced and `journal` writable. md leaves out legs that are
-        stale or partly rebuilt; raises ConflictError if too few remain, and changes nothing. The
-        array is read-only until make_writable."""
+        """Assembles a parity array and returns its path. This replays the journal, so the previous
+        head must be fenced and `journal` writable. It waits as long as the replay makes progress.
+        Legs that are stale or partly rebuilt are left out. Raises ConflictError, and changes
+        nothing, if too few remain or if the journal is blank or stale. The array is read-only until
+        make_writable.
+
+        `whole_set` states that `legs` has every leg of the committed set. Only then is an array
+        that was `broken` by too many failed legs restored, from the legs that it last worked with.
+
+        `discard_journal` formats the journal instead of replaying it. Use it whenever the journal
+        may lack entries, since replaying such a copy would undo later writes.
+
+        After either, and after a failure of the journal, an array that has all its legs recomputes
+        its parity: once writable, it has a `paused` resync.
+        """
 
     async def resume_sync(self, device: str) -> None:
-        """Lets a `paused` rebuild or check of a parity array run to its end.
+        """Lets a `paused` sync of a parity array run to its end.
 
         md bypasses the journal for rows that it is syncing (drivers/md/raid5-cache.c,
         r5l_write_stripe). The sync therefore advances in windows, and writes to the current window
@@ -125,13 +144,16 @@ class Md(Protocol):
 
     async def add(self, device: str, leg: str, *, fresh: bool) -> None:
         """Adds a leg and resyncs it. If md still knows the leg and it is not `fresh`, only the
-        blocks in the bitmap are copied; otherwise all are. A parity array rebuilds the whole leg,
-        and is `paused` at first."""
+        blocks in the bitmap are copied; otherwise all are.
+
+        A parity array rebuilds the whole leg, and is `paused` at first. This cancels a check or
+        resync, and restarts the rebuild of another leg. Raises BusyError if no slot is free.
+        """
 
     async def fail(self, device: str, leg: str) -> None:
         """Makes md stop using the leg. Call stop_queueing first, or md may wait for queued I/O.
-        Raises ConflictError if it is the last leg in sync, and leaves the array as it is. After any
-        other error the request cannot take effect later."""
+        Raises ConflictError, and leaves the array as it is, if too few legs would be left in sync.
+        After any other error the request cannot take effect later."""
 
     async def remove(self, device: str, leg: str) -> None:
         """Removes a failed leg from the array and releases its device, even if md has already
@@ -165,7 +187,7 @@ class Md(Protocol):
     async def start_check(self, device: str) -> None:
         """Starts an md check, which reads all in-sync legs and counts mismatches without changing
         anything. A running check continues. Raises BusyError during any other sync action. A parity
-        array is `paused` at first."""
+        array is `paused` at first; it raises ConflictError if it has no redundancy left."""
 
     async def start_repair(self, device: str) -> None:
         """Like start_check for a parity array, but rewrites the parity of mismatched rows."""
@@ -173,11 +195,11 @@ class Md(Protocol):
     async def check_status(self, device: str) -> CheckStatus: ...
 
     async def stop_check(self, device: str) -> None:
-        """Stops a check, if one runs."""
+        """Stops a check or repair, if one runs."""
 
     async def hold_writes(self, device: str, offset_bytes: int, length_bytes: int) -> None:
-        """Suspends writes to this range of the array. When it returns, none is in flight. Reads and
-        other writes continue. Writes stay suspended until release_writes, even if vastskyd
+        """Suspends writes to this range of a raid1 array. When it returns, none is in flight. Reads
+        and other writes continue. Writes stay suspended until release_writes, even if vastskyd
         exits."""
 
     async def release_writes(self, device: str) -> None:
