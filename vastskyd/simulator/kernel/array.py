@@ -1,8 +1,6 @@
-"""Simulates a running md raid1 array: its members, superblocks, bitmap, and copying between legs.
+"""Simulates what all levels of a running md array share: members, superblocks and sync actions.
 
-Writes have the kernel's order. The bit in the bitmap and the "not clean" flag reach all legs before
-the data does. A failed leg is recorded on the others before the write that failed on it is
-acknowledged.
+A failed leg is recorded on the others before the write that failed on it is acknowledged.
 """
 
 import asyncio
@@ -11,7 +9,7 @@ from typing import TypeVar
 
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import MemberState
-from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
+from vastskyd.simulator.kernel.array_members import LegSuper, Member
 from vastskyd.simulator.kernel.blocks import (
     DENSE_GRAINS_MAX,
     SPARSE_STEPS,
@@ -29,13 +27,18 @@ T = TypeVar("T")
 
 DATA_GRAIN = MD_DATA_OFFSET_BYTES // GRAIN_BYTES
 SUPER_GRAIN = 0
-BITMAP_GRAIN = 1
 SAFE_MODE_DELAY_S = 5.0
 BITMAP_DELAY_S = 10.0
 DEFAULT_RATE_KIB_S = 200_000
 
 
 class FakeArray(Block):
+    """An array that needs `data_legs` of its `copies` slots, and uses `leg_bytes` of each."""
+
+    level = 1
+    data_legs = 1
+    paused = False
+
     def __init__(
         self, kernel: KernelState, name: str, uuid: str, size_bytes: int, copies: int
     ) -> None:
@@ -43,15 +46,14 @@ class FakeArray(Block):
         self.uuid = uuid
         self.copies = copies
         self.grain_count = grains(size_bytes)
+        self.leg_bytes = size_bytes
         self.members: list[Member] = []
         self.running = True
         self.broken = False
         self.events = 0
         self.clean = True
         self.writable = False
-        self.bits = 0
         self.slow_bitmap = False
-        self.events_cleared = 0
         self.need_resync = 0
         self.rate_kib_s = DEFAULT_RATE_KIB_S
         self.sync_action = "idle"
@@ -61,15 +63,13 @@ class FakeArray(Block):
         self._super_wanted = 0
         self._super_done = 0
         self._lock = asyncio.Lock()
-        self._bitmap_lock = asyncio.Lock()
         self._grain_locks: dict[int, asyncio.Lock] = {}
         self._in_flight = 0
         self._writes = 0
         self._wrote_s = 0.0
-        self._turn = 0
         self._idle_task: asyncio.Task[None] | None = None
         self._sync_task: asyncio.Task[None] | None = None
-        self._rate_changed = Signal()
+        self._pace_changed = Signal()
         self.held: tuple[int, int] = (0, 0)
         self._held_changed = Signal()
         self.checked = False
@@ -81,8 +81,17 @@ class FakeArray(Block):
     def label(self) -> str:
         return f"held by {self.name}"
 
+    @property
+    def checking(self) -> bool:
+        return self.sync_action in ("check", "repair")
+
     def all_bits(self) -> int:
-        return (1 << self.grain_count) - 1
+        """Returns a bit for each grain of a leg."""
+        return (1 << grains(self.leg_bytes)) - 1
+
+    def devices(self) -> list[Member]:
+        """Returns all devices that have a superblock."""
+        return self.members
 
     def in_sync(self) -> list[Member]:
         return [m for m in self.members if m.state is MemberState.IN_SYNC]
@@ -97,25 +106,20 @@ class FakeArray(Block):
         taken = [m.slot for m in self.members]
         return next((slot for slot in range(self.copies) if slot not in taken), None)
 
-    def resize(self, copies: int) -> bool:
-        """Changes the number of slots. Like raid1_reshape it closes gaps when there are fewer."""
-        copying = self.sync_action != "idle" or bool(self.need_resync)
-        placed = [m for m in self.members if m.slot is not None]
-        if copying or not self.writable or len(placed) > copies:
-            return copies == self.copies
-        if copies < self.copies:
-            for slot, member in enumerate(sorted(placed, key=lambda m: m.slot or 0)):
-                member.slot = slot
-        self.copies = copies
-        self._promote_spare()
-        self.supers_changed()
-        return True
-
     def join(self, member: Member) -> None:
         """Adds a member. Every write goes to it from now on."""
         self.members.append(member)
         member.block.open(self.label)
         self.kernel.notify()
+
+    async def initialise(self) -> None:
+        """Writes the metadata of a new array, as mdadm does."""
+        await self.write_supers()
+
+    def abandon(self) -> None:
+        """Releases the devices of an array that was never started."""
+        while self.members:
+            self.members.pop(0).block.close(self.label)
 
     def leave(self, member: Member) -> None:
         if member not in self.members:
@@ -125,22 +129,18 @@ class FakeArray(Block):
         self.supers_changed()
 
     def fault_but_last(self, member: Member) -> bool:
-        """Fails the member unless it is the last in sync, as kernel/md/fail_leg.py does."""
-        return self.in_sync() != [member] and self.fault(member)
+        """Fails the member unless the array needs it, as kernel/md/fail_leg.py does."""
+        in_sync = self.in_sync()
+        return (member not in in_sync or len(in_sync) > self.data_legs) and self.fault(member)
 
     def fault(self, member: Member) -> bool:
-        """Makes md stop using the member, and returns whether it did. md keeps the last member in
-        sync, but then accepts no more writes (drivers/md/raid1.c, raid1_error)."""
-        if member.state is MemberState.FAULTY:
-            return True
-        if self.in_sync() == [member]:
-            self.broken = True
-            return False
-        member.state = MemberState.FAULTY
-        member.slot = None
-        self.stop_check()
-        self._promote_spare()
-        self.supers_changed()
+        """Makes md stop using the member, and returns whether it did."""
+        if member.state is not MemberState.FAULTY:
+            member.state = MemberState.FAULTY
+            member.slot = None
+            self.stop_check()
+            self._promote_spare()
+            self.supers_changed()
         return True
 
     def _promote_spare(self) -> None:
@@ -179,20 +179,18 @@ class FakeArray(Block):
 
     async def write_supers(self) -> None:
         roles = tuple((m.number, m.slot) for m in self.members if m.slot is not None)
+        working = [m for m in self.devices() if m.state is not MemberState.FAULTY]
+        await self._to_all(working, lambda m: self._super_write(m, self._super(m, roles)))
 
-        def content(member: Member) -> Bio:
-            recovering = member.state is not MemberState.IN_SYNC
-            value = LegSuper(
-                self.uuid, self.size_bytes, self.copies, self.events, self.clean,
-                member.number, roles, recovering, member.by_bitmap, member.write_mostly,
-            )  # fmt: skip
-            return Bio(Op.WRITE_META, SUPER_GRAIN, value)
+    def _super(self, member: Member, roles: tuple[tuple[int, int], ...]) -> LegSuper:
+        recovering = member.state is not MemberState.IN_SYNC
+        return LegSuper(
+            self.uuid, self.leg_bytes, self.copies, self.events, self.clean, member.number, roles,
+            recovering, member.by_bitmap, member.write_mostly, self.level,
+        )  # fmt: skip
 
-        await self._to_all(self.working(), content)
-
-    async def write_bitmap(self, members: list[Member]) -> None:
-        bio = Bio(Op.WRITE_META, BITMAP_GRAIN, LegBitmap(self.bits, self.events_cleared))
-        await self._send(members, bio)
+    def _super_write(self, member: Member, content: LegSuper) -> Bio:
+        return Bio(Op.WRITE_META, SUPER_GRAIN, content)
 
     async def _to_all(self, members: list[Member], bio: Callable[[Member], Bio]) -> list[Member]:
         """Sends I/O to the members and returns those that succeeded.
@@ -234,16 +232,15 @@ class FakeArray(Block):
             await self._flush()
             return None
         if bio.op is not Op.WRITE:
-            raise IoError(f"{self.name}: md on md is not modelled")
+            raise IoError(f"{self.name}: {bio.op.name} is only for legs")
         if not self.writable:
             raise IoError(f"{self.name}: read-only")
-        while bio.grain in range(*self.held):
+        while self._is_suspended(bio.grain):
             await self._held_changed.wait()
         self._in_flight += 1
         self._writing[bio.grain] = self._writing.get(bio.grain, 0) + 1
         try:
-            async with self._grain_lock(bio.grain):
-                await self._write(bio)
+            await self._write(bio)
         finally:
             self._in_flight -= 1
             self._writing[bio.grain] -= 1
@@ -254,60 +251,35 @@ class FakeArray(Block):
                 self._poke()
         return None
 
-    def _grain_lock(self, grain: int) -> asyncio.Lock:
-        """Returns the lock that separates copying from writing, and orders overlapping writes."""
-        return self._grain_locks.setdefault(grain, asyncio.Lock())
-
-    async def _write(self, bio: Bio) -> None:
-        if self.clean:
-            self._now_clean(False)
-        await self._set_bit(bio.grain)
-        await self.flush_supers()
-        down = bio.at(DATA_GRAIN + bio.grain)
-        targets = [m for m in self.working() if m.state is not MemberState.SPARE]
-        whole = self.in_sync()
-        written = await self._send(targets, down)
-        await self.flush_supers()
-        if not any(member in whole for member in written):
-            raise IoError(f"{self.name}: no leg took the write")
-        if not self.degraded():
-            self.events_cleared = max(self.events_cleared, self.events)
-
-    async def _flush(self) -> None:
-        targets = [m for m in self.working() if m.state is not MemberState.SPARE]
-        flush = Bio(Op.FLUSH, 0)
-        tasks = [self.kernel.spawn(self._try(member, flush)) for member in targets]
-        answers = await asyncio.gather(*tasks)
-        for member, well in zip(targets, answers, strict=True):
-            if not well:
-                self.fault_but_last(member)
-        if not any(answers):
-            raise IoError(f"{self.name}: no leg took the flush")
-        await self.flush_supers()
-
-    async def _set_bit(self, grain: int) -> None:
-        if self.bits >> grain & 1:
-            return
-        async with self._bitmap_lock:
-            if self.bits >> grain & 1:
-                return
-            wanted = self.bits | 1 << grain
-            value = LegBitmap(wanted, self.events_cleared)
-            await self._send(self.working(), Bio(Op.WRITE_META, BITMAP_GRAIN, value))
-            self.bits = wanted  # only now: the bit must be on disk before anything relies on it
+    def _is_suspended(self, grain: int) -> bool:
+        return grain in range(*self.held)
 
     async def _read(self, grain: int) -> object:
-        while True:
-            whole = self.in_sync()
-            self._turn += 1
-            pending = self.need_resync >> grain & 1
-            first = [m for m in whole if not m.write_mostly] or whole
-            member = whole[0] if pending else first[self._turn % len(first)]
-            try:
-                return await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
-            except IoError:
-                if not self.fault_but_last(member):
-                    raise
+        raise NotImplementedError
+
+    async def _write(self, bio: Bio) -> None:
+        raise NotImplementedError
+
+    async def _flush(self) -> None:
+        raise NotImplementedError
+
+    async def _hole(self, grain: int, count: int) -> int:
+        raise NotImplementedError
+
+    async def _sync(self) -> None:
+        """Resyncs or rebuilds until nothing is left to do, or the array is frozen."""
+        raise NotImplementedError
+
+    async def _differs(self, grain: int) -> bool:
+        """Checks one grain of all legs."""
+        raise NotImplementedError
+
+    async def _clear_bits(self) -> None:
+        """Clears the bitmap, if the level has one."""
+
+    def _grain_lock(self, grain: int) -> asyncio.Lock:
+        """Returns the lock that orders syncing and writing at this grain of the legs."""
+        return self._grain_locks.setdefault(grain, asyncio.Lock())
 
     def _poke(self) -> None:
         if self._idle_task is None or self._idle_task.done():
@@ -331,31 +303,6 @@ class FakeArray(Block):
                 await self._clear_bits()
                 return
 
-    async def _clear_bits(self) -> None:
-        async with self._bitmap_lock:
-            busy = self._in_flight or self._super_done < self._super_wanted
-            if busy or self.degraded() or self.need_resync or not self.writable:
-                return
-            self.bits = 0
-            self.events_cleared = self.events
-            await self.write_bitmap(self.working())
-
-    async def renew_bitmap(self) -> None:
-        """Creates a new bitmap with all bits set, as mdadm does.
-
-        A leg that left earlier needs a full resync.
-        """
-        async with self._lock, self._bitmap_lock:
-            self.bits = self.all_bits()
-            self.events_cleared = self.events
-            await self.write_bitmap(self.working())
-            self.slow_bitmap = False
-        self._poke()
-
-    def set_write_mostly(self, member: Member, on: bool) -> None:
-        member.write_mostly = on
-        self.supers_changed()
-
     async def locked(self, act: Callable[[], T]) -> T:
         """Runs `act` after pending superblock writes, like every change of an array: md holds its
         lock during those writes (drivers/md/md.c, md_update_sb).
@@ -371,17 +318,17 @@ class FakeArray(Block):
 
     def set_rate(self, kib_s: int) -> None:
         self.rate_kib_s = max(1, kib_s)
-        self._rate_changed.fire()
+        self._pace_changed.fire()
 
     async def freeze(self) -> bool:
         """Stops the resync after the current grain.
 
         Returns False if the array was already frozen, or is being checked.
         """
-        if self.frozen or self.sync_action == "check":
+        if self.frozen or self.checking:
             return False
         self.frozen = True
-        self._rate_changed.fire()
+        self._pace_changed.fire()
         self.kernel.notify()
         if self._sync_task is not None:
             await asyncio.wait((self._sync_task,))
@@ -409,52 +356,28 @@ class FakeArray(Block):
     def _begin(self, action: str) -> None:
         """Resets the progress counters.
 
-        The total is the array's size, even for a small bitmap resync.
+        The total is a leg's size, even for a small bitmap resync.
         """
         self.sync_action = action
-        self.sync_done, self.sync_total = 0, self.size_bytes
+        self.sync_done, self.sync_total = 0, self.leg_bytes
 
-    async def _sync(self) -> None:
-        while not self.frozen:
-            if self.need_resync:
-                if not await self._copy("resync", self.need_resync, self._resync_targets):
-                    break
-                self.need_resync = 0
-            elif recovering := self._recovering():
-                todo = 0
-                for member in recovering:
-                    todo |= member.todo
-                copied = await self._copy("recover", todo, lambda: recovering)
-                for member in recovering if copied else ():
-                    if member.state is MemberState.RECOVERING:
-                        member.state = MemberState.IN_SYNC
-                        member.todo = 0
-            else:
-                break
-            self.supers_changed()
-        self.sync_action = "idle"
-        self.kernel.notify()
-        self._poke()
-
-    # --- scrubs -----------------------------------------------------------------------------
-
-    def start_check(self) -> bool:
+    def start_check(self, action: str = "check") -> bool:
         """Starts a check, and returns whether one runs.
 
         None starts while a resync is running or pending.
         """
-        if self.sync_action == "check":
+        if self.sync_action == action:
             return True
         if self.sync_action != "idle" or self.need_resync or self._recovering():
             return False
         self.checked, self.mismatches = False, 0
-        self._begin("check")
+        self._begin(action)
         self._check_task = self.kernel.spawn(self._check())
         self.kernel.notify()
         return True
 
     def stop_check(self) -> None:
-        if self.sync_action != "check":
+        if not self.checking:
             return
         self.sync_action = "idle"
         self.kernel.notify()
@@ -463,19 +386,12 @@ class FakeArray(Block):
             task.cancel()
 
     async def _check(self) -> None:
-        """Counts the grains that differ, blocking writes to each grain while it is compared."""
+        """Counts the grains that differ."""
         async for grain in self._walk(self.all_bits()):
-            found = set()
-            async with self._grain_lock(grain):
-                for member in self.in_sync():
-                    try:
-                        bio = Bio(Op.READ, DATA_GRAIN + grain)
-                        found.add(await member.block.submit(bio))
-                    except IoError:
-                        self.fault_but_last(member)
-            self.mismatches += len(found) > 1
+            differs = await self._differs(grain)
+            self.mismatches += differs
             await self._pace()
-            if self.sync_action != "check":
+            if not self.checking:
                 return
         self.checked = True
         self.stop_check()
@@ -483,7 +399,10 @@ class FakeArray(Block):
     async def hold(self, first: int, end: int) -> None:
         self.held = (first, end)
         self.kernel.notify()
-        while any(self._writing.get(grain) for grain in range(first, end)):
+        await self._drain(range(first, end))
+
+    async def _drain(self, written: range) -> None:
+        while any(self._writing.get(grain) for grain in written):
             await self._held_changed.wait()
 
     def release(self) -> None:
@@ -491,69 +410,25 @@ class FakeArray(Block):
         self._held_changed.fire()
         self.kernel.notify()
 
-    def _resync_targets(self) -> list[Member]:
-        return [m for m in self.in_sync() if m is not self._source()]
-
-    def _source(self) -> Member:
-        """Returns the leg to copy from: the first one that is not write-mostly. Reads ahead of a
-        resync ignore that flag (drivers/md/raid1.c: raid1_sync_request, choose_first_rdev)."""
-        return min(self.in_sync(), key=lambda m: m.write_mostly)
-
     def _recovering(self) -> list[Member]:
         return [m for m in self.members if m.state is MemberState.RECOVERING]
 
-    async def _copy(self, action: str, mask: int, targets: Callable[[], list[Member]]) -> bool:
-        """Copies the grains whose bits are in `mask`. Returns False if no member is left to read
-        from."""
-        self._begin(action)
-        self.kernel.notify()
-        async for grain in self._walk(mask):
-            receivers = [m for m in targets() if m.state is not MemberState.FAULTY]
-            if not receivers:
-                return True
-            async with self._grain_lock(grain):
-                try:
-                    value = await self._read_first(grain)
-                except IoError:
-                    if action == "recover":
-                        for member in receivers:
-                            self.fault(member)
-                    return False
-                bio = Bio(Op.WRITE, DATA_GRAIN + grain, value)
-                await self._send(receivers, bio)
-                await self.flush_supers()
-                if action == "resync":
-                    self.need_resync &= ~(1 << grain)
-            await self._pace()
-            if self.frozen:
-                return False
-        return True
-
     async def _walk(self, mask: int) -> AsyncIterator[int]:
         """Yields the grains of `mask` in order, except holes in a large array."""
-        grain = 0
+        grain, count = 0, grains(self.leg_bytes)
         while rest := mask >> grain:
             grain += (rest & -rest).bit_length() - 1
             self.sync_done = grain * GRAIN_BYTES
-            if self.grain_count > DENSE_GRAINS_MAX:
-                step = min(self.grain_count // SPARSE_STEPS, self.grain_count - grain)
-                skipped = max(0, await self._hole(grain, step) - 1)
+            if count > DENSE_GRAINS_MAX:
+                step = min(count // SPARSE_STEPS, count - grain)
+                skipped = max(0, await self._leg_hole(grain, step) - 1)
                 await self._pace((mask >> grain & ((1 << skipped) - 1)).bit_count())
                 grain += skipped
             yield grain
             grain += 1
 
-    async def _hole(self, grain: int, count: int) -> int:
+    async def _leg_hole(self, grain: int, count: int) -> int:
         return await common_hole([(m.block, DATA_GRAIN + grain) for m in self.working()], count)
-
-    async def _read_first(self, grain: int) -> object:
-        while True:
-            source = self._source()
-            try:
-                return await source.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
-            except IoError:
-                if not self.fault_but_last(source):
-                    raise
 
     async def _pace(self, count: int = 1) -> None:
         """Sleeps for the time that `count` grains take at the current sync rate."""
@@ -561,7 +436,7 @@ class FakeArray(Block):
         left_kib = count * GRAIN_BYTES / KIB
         while left_kib > 1e-3 and not self.frozen:
             began_s, rate = loop.time(), self.rate_kib_s
-            await self._rate_changed.wait_for(left_kib / rate)
+            await self._pace_changed.wait_for(left_kib / rate)
             left_kib -= (loop.time() - began_s) * rate
 
     async def stop(self) -> None:
@@ -580,6 +455,9 @@ class FakeArray(Block):
             await self._clear_bits()
             await self.flush_supers()
         self.running = False
+        await self._close_devices()
+
+    async def _close_devices(self) -> None:
         while self.members:  # one at a time, so that the intermediate states are observable
             self.members.pop(0).block.close(self.label)
             await self.kernel.rcu_grace()

@@ -10,8 +10,8 @@ from vastskyd.simulator.kernel.blocks import Block
 class LegSuper:
     """md's superblock on a leg.
 
-    `roles` holds the number and slot of each working member. `recovering` and `by_bitmap` describe
-    this leg.
+    `size_bytes` is the used length of each leg. `roles` holds the number and slot of each working
+    member. `recovering` and `by_bitmap` describe this leg.
     """
 
     array_uuid: str
@@ -24,6 +24,7 @@ class LegSuper:
     recovering: bool
     by_bitmap: bool
     write_mostly: bool = False
+    level: int = 1
 
 
 @dataclass(frozen=True)

@@ -59,11 +59,13 @@ class Patch:
 
 
 class Bio(msgspec.Struct, frozen=True):
-    """A read or write of one grain. `value` is the number or Patch to write."""
+    """A read or write of one grain. `value` is the number or Patch to write. A write with
+    `fua` is durable when it completes; only md raid1 accepts it."""
 
     op: Op
     grain: int
     value: object = None
+    fua: bool = False
 
     def at(self, grain: int) -> "Bio":
         return Bio(self.op, grain, self.value)

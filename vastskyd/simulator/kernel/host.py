@@ -20,8 +20,8 @@ from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
 from vastskyd.simulator.kernel.dm import DmBlock
 from vastskyd.simulator.kernel.export_server import Network, ServerProcess
 from vastskyd.simulator.kernel.exports import FakeExports
-from vastskyd.simulator.kernel.md import FakeMd
 from vastskyd.simulator.kernel.nbd import FakeNbd
+from vastskyd.simulator.kernel.parity_md import FakeParityMd
 from vastskyd.simulator.kernel.pools import FakeThinPools
 from vastskyd.simulator.kernel.smart import FakeSmart
 from vastskyd.simulator.kernel.statistics import FakeBlockStatistics
@@ -232,7 +232,7 @@ class FakeKernel:
         self.exports = FakeExports(host, door)
         self._dm = FakeCopyDm(host.kernel, door)
         self.pools = FakeThinPools(host.kernel, door)
-        self._md = FakeMd(host.kernel, door)
+        self._md = FakeParityMd(host.kernel, door)
         self._initiator = FakeNbd(host, door)
         self.statistics = FakeBlockStatistics(host.kernel, door)
         self.volume_target = FakeVolumeTarget(host.kernel, host.network, door)
@@ -242,7 +242,7 @@ class FakeKernel:
         return self._dm
 
     @property
-    def md(self) -> FakeMd:
+    def md(self) -> FakeParityMd:
         return self._md
 
     @property

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
@@ -12,7 +12,7 @@ from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoun
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState, Superblock
 from vastskyd.simulator.faults import Door
-from vastskyd.simulator.kernel.array import BITMAP_GRAIN, DATA_GRAIN, SUPER_GRAIN, FakeArray
+from vastskyd.simulator.kernel.array import DATA_GRAIN, SUPER_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
@@ -26,6 +26,8 @@ from vastskyd.simulator.kernel.blocks import (
     pieces,
 )
 from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.parity import ParityArray
+from vastskyd.simulator.kernel.raid1 import BITMAP_GRAIN, Raid1Array
 
 T = TypeVar("T")
 
@@ -36,7 +38,7 @@ MISMATCH_BYTES = 64 * KIB
 
 
 @dataclass(frozen=True)
-class _Found:
+class FoundLeg:
     block: Block
     super: LegSuper
 
@@ -65,6 +67,12 @@ class FakeMd:
             raise NotFoundError(f"{device} is not an array")
         return block
 
+    def _raid1(self, device: str) -> Raid1Array:
+        array = self._array(device)
+        if not isinstance(array, Raid1Array):
+            raise DeviceError(f"{device}: md refuses that for an array with a journal")
+        return array
+
     async def arrays(self) -> tuple[MdArray, ...]:
         async with self._door.step("md.arrays"):
             return tuple(_describe(array) for array in self._all() if _is_ours(array))
@@ -75,14 +83,18 @@ class FakeMd:
         async with self._door.step("md.create"):
             if (running := self._by_uuid(uuid)) is not None:
                 return running.path
-            blocks = [self._kernel.find(leg) for leg in legs]
-            for block in blocks:
-                _must_fit(block, size_bytes)
-                if block.users:
-                    raise BusyError(f"{block.name} is in use: {block.users[0]}")
-            grains(size_bytes)
-            work = self._create(uuid, blocks, copies, size_bytes)
-            return await self._make(f"create {name}", work)
+            blocks = self._unused(legs, size_bytes)
+            new = partial(Raid1Array, self._kernel, uuid=uuid, size_bytes=size_bytes, copies=copies)
+            return await self._make(f"create {name}", self._create(new, blocks))
+
+    def _unused(self, legs: tuple[str, ...], size_bytes: int) -> list[Block]:
+        blocks = [self._kernel.find(leg) for leg in legs]
+        for block in blocks:
+            _must_fit(block, size_bytes)
+            if block.users:
+                raise BusyError(f"{block.name} is in use: {block.users[0]}")
+        grains(size_bytes)
+        return blocks
 
     async def _make(self, what: str, work: Coroutine[Any, Any, str]) -> str:
         async with contextlib.AsyncExitStack() as making:
@@ -93,25 +105,21 @@ class FakeMd:
                 raise
             return await self._kernel.call(what, work, CALL_TIMEOUT_S, a_process=True)
 
-    async def _create(self, uuid: str, blocks: list[Block], copies: int, size_bytes: int) -> str:
+    async def _create(self, new: Callable[[str], FakeArray], blocks: list[Block]) -> str:
         """Writes the superblocks to all legs before the kernel shows an array, as mdadm does."""
         name = self._free_name()
         self._kernel.blocks[name] = Block(self._kernel, name, 0)
-        array = FakeArray(self._kernel, name, uuid, size_bytes, copies)
-        array.bits = array.all_bits()
+        array = new(name)
         for slot, block in enumerate(blocks):
             array.join(Member(block, slot, slot, MemberState.IN_SYNC))
         try:
-            await array.write_bitmap(array.working())
-            await array.write_supers()
-            faulty = any(member.state is MemberState.FAULTY for member in array.members)
+            await array.initialise()
+            faulty = any(member.state is MemberState.FAULTY for member in array.devices())
             if faulty or None in [await _read_super(block) for block in blocks]:
                 raise IoError("mdadm: failed to write the superblocks")
         except BaseException:
             self._kernel.blocks.pop(name, None)
-            for member in list(array.members):
-                array.members.remove(member)
-                member.block.close(array.label)
+            array.abandon()
             raise
         self._kernel.blocks[name] = array
         self._kernel.notify()
@@ -138,57 +146,53 @@ class FakeMd:
                     await self._stop(array)
 
     async def _assemble(self, uuid: str, name: str, blocks: list[Block]) -> str:
-        found = []
-        for block in blocks:
-            if block.users:
-                continue  # mdadm: "is busy - skipping"
-            on_leg = await _read_super(block)
-            if on_leg is not None and on_leg.array_uuid == uuid:
-                found.append(_Found(block, on_leg))
-        if not found:
-            raise DeviceError(f"{name}: no leg has a superblock of the array")
+        found = await find_legs(uuid, name, blocks)
         freshest = max(found, key=lambda leg: leg.super.events).super
-        accepted = [leg for leg in found if _is_fresh(leg.super, freshest)]
+        accepted = [leg for leg in found if is_fresh(leg.super, freshest)]
         first = next((leg for leg in accepted if not leg.super.recovering), None)
         if first is None:
             raise DeviceError(f"{name}: not enough legs to start the array")
         bitmap = await first.block.submit(Bio(Op.READ_META, BITMAP_GRAIN))
         if not isinstance(bitmap, LegBitmap):
             raise DeviceError(f"{name}: {first.block.name} has no bitmap")
-        array = FakeArray(
+        array = Raid1Array(
             self._kernel, self._free_name(), uuid, freshest.size_bytes, freshest.copies
         )
-        array.events = freshest.events
         array.clean = freshest.clean
         array.bits = bitmap.bits
         array.events_cleared = bitmap.events_cleared
         array.need_resync = 0 if freshest.clean else bitmap.bits
+        await self._bind(array, accepted, freshest)
+        for member in array.members:
+            if member.state is MemberState.RECOVERING:
+                member.todo = bitmap.bits if member.by_bitmap else array.all_bits()
+        array.running = True
+        self._kernel.notify()
+        return array.path
+
+    async def _bind(self, array: FakeArray, legs: list[FoundLeg], freshest: LegSuper) -> None:
+        """Gives the legs to a new array one by one. A killed mdadm leaves it inactive."""
         slots = dict(freshest.roles)
+        array.events = freshest.events
         array.running = False
         self._kernel.blocks[array.name] = array
-        for leg in accepted:
+        for leg in legs:
             await self._kernel.rcu_grace()
             if self._kernel.blocks.get(array.name) is not array:
-                raise DeviceError(f"{name}: {array.name} was stopped while it was put together")
+                raise DeviceError(f"{array.name} was stopped while it was being assembled")
             if leg.block.users:
                 continue  # another mdadm was faster: the kernel gives a device to one array only
-            todo = bitmap.bits if leg.super.by_bitmap else array.all_bits()
             state = MemberState.RECOVERING if leg.super.recovering else MemberState.IN_SYNC
             array.join(
                 Member(
                     leg.block, leg.super.member, slots[leg.super.member], state,
-                    todo if leg.super.recovering else 0, leg.super.by_bitmap,
-                    write_mostly=leg.super.write_mostly,
+                    by_bitmap=leg.super.by_bitmap, write_mostly=leg.super.write_mostly,
                 )
             )  # fmt: skip
-        if not array.in_sync():
-            for member in list(array.members):
-                array.leave(member)
+        if len(array.in_sync()) < array.data_legs:
+            array.abandon()
             del self._kernel.blocks[array.name]
-            raise DeviceError(f"{name}: not enough legs to start the array")
-        array.running = True
-        self._kernel.notify()
-        return array.path
+            raise DeviceError(f"{array.name}: not enough legs to start the array")
 
     async def superblock(self, leg: str) -> Superblock | None:
         async with self._door.step("md.superblock"):
@@ -215,7 +219,9 @@ class FakeMd:
                 return
             if block.users:
                 raise BusyError(f"{leg} is in use: {block.users[0]}")
-            _must_fit(block, array.size_bytes)
+            _must_fit(block, array.leg_bytes)
+            if array.level > 1 and array.broken:
+                raise DeviceError(f"{device} has failed, so mdadm adds no leg")
             work = self._add(array, block, fresh)
             await self._kernel.call(f"add {leg} to {device}", work, CALL_TIMEOUT_S, a_process=True)
 
@@ -233,7 +239,7 @@ class FakeMd:
 
     async def _join(self, array: FakeArray, block: Block, fresh: bool) -> None:
         known = await _read_super_or_fail(block)
-        if known is not None and not fresh and _knows(array, known):
+        if isinstance(array, Raid1Array) and known and not fresh and _knows(array, known):
             slot: int | None = dict(known.roles)[known.member]
             number, by_bitmap, todo = known.member, True, array.bits
         else:
@@ -245,7 +251,8 @@ class FakeMd:
         state = MemberState.SPARE if slot is None else MemberState.RECOVERING
         member = Member(block, number, slot, state, todo, by_bitmap)
         await array.locked(partial(array.join, member))
-        await array.write_bitmap([member])
+        if isinstance(array, Raid1Array):
+            await array.write_bitmap([member])
         array.supers_changed()
         array.start_sync()
 
@@ -277,7 +284,7 @@ class FakeMd:
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + BUSY_TIMEOUT_S
         while member in array.members:
-            if any(other.pending for other in array.members if other is not member):
+            if any(other.pending for other in array.devices() if other is not member):
                 deadline_s = loop.time() + BUSY_TIMEOUT_S
                 await asyncio.sleep(BUSY_RETRY_S)
             elif member.state in (MemberState.FAULTY, MemberState.SPARE) and not member.pending:
@@ -289,21 +296,21 @@ class FakeMd:
 
     async def resize(self, device: str, raid_devices: int) -> None:
         async with self._door.step("md.resize"):
-            array = self._array(device)
+            array = self._raid1(device)
             work = array.locked(partial(array.resize, raid_devices))
             if not await self._change(array, "resize", work):
                 raise BusyError(f"{device}: something is copied, or it has more legs")
 
     async def renew_bitmap(self, device: str) -> None:
         async with self._door.step("md.renew_bitmap"):
-            array = self._array(device)
+            array = self._raid1(device)
             if array.slow_bitmap:
                 what = f"renew the bitmap of {device}"
                 await self._kernel.call(what, array.renew_bitmap(), CALL_TIMEOUT_S, a_process=True)
 
     async def set_write_mostly(self, device: str, leg: str, *, on: bool) -> None:
         async with self._door.step("md.set_write_mostly"):
-            array, member = self._array(device), self._member_of(leg)
+            array, member = self._raid1(device), self._member_of(leg)
             work = array.locked(partial(array.set_write_mostly, member, on))
             await self._change(array, f"set how {leg} is read by", work)
 
@@ -323,15 +330,17 @@ class FakeMd:
 
     async def start_check(self, device: str) -> None:
         async with self._door.step("md.start_check"):
-            array = self._array(device)
-            work = array.locked(array.start_check)
-            if not await self._kernel.call(f"check {device}", work, CALL_TIMEOUT_S):
-                raise BusyError(f"{device}: something is being copied")
+            await self._start_check(self._array(device), "check")
+
+    async def _start_check(self, array: FakeArray, action: str) -> None:
+        work = array.locked(partial(array.start_check, action))
+        if not await self._kernel.call(f"{action} {array.path}", work, CALL_TIMEOUT_S):
+            raise BusyError(f"{array.path}: something is being copied")
 
     async def check_status(self, device: str) -> CheckStatus:
         async with self._door.step("md.check_status"):
             array = self._array(device)
-            running = array.sync_action == "check"
+            running = array.checking
             done = array.sync_done if running else 0
             complete = array.checked and not running
             return CheckStatus(running, complete, done, array.mismatches * MISMATCH_BYTES)
@@ -413,7 +422,7 @@ class FakeMd:
         self._kernel.notify()
 
 
-def _is_fresh(leg: LegSuper, freshest: LegSuper) -> bool:
+def is_fresh(leg: LegSuper, freshest: LegSuper) -> bool:
     """Returns whether a leg is assembled. Its superblock may be one event behind, since the power
     may fail between two writes. A leg is left out if it and the newest leg do not both count each
     other as working."""
@@ -424,7 +433,7 @@ def _is_fresh(leg: LegSuper, freshest: LegSuper) -> bool:
     )
 
 
-def _knows(array: FakeArray, leg: LegSuper) -> bool:
+def _knows(array: Raid1Array, leg: LegSuper) -> bool:
     """Returns whether the bitmap has all grains that the leg lacks."""
     slot = dict(leg.roles).get(leg.member)
     return (
@@ -459,6 +468,20 @@ async def _read_super(block: Block) -> LegSuper | None:
         return None
 
 
+async def find_legs(uuid: str, name: str, blocks: list[Block]) -> list[FoundLeg]:
+    """Returns the unused devices that have a superblock of the array."""
+    found = []
+    for block in blocks:
+        if block.users:
+            continue  # mdadm: "is busy - skipping"
+        on_leg = await _read_super(block)
+        if on_leg is not None and on_leg.array_uuid == uuid:
+            found.append(FoundLeg(block, on_leg))
+    if not found:
+        raise DeviceError(f"{name}: no leg has a superblock of the array")
+    return found
+
+
 def _is_ours(array: FakeArray) -> bool:
     return any(
         isinstance(m.block, DmBlock) and LegName.parse(m.block.uuid) is not None
@@ -468,6 +491,7 @@ def _is_ours(array: FakeArray) -> bool:
 
 def _describe(array: FakeArray) -> MdArray:
     syncing = array.sync_action != "idle"
+    journal = array.journal if isinstance(array, ParityArray) else None
     return MdArray(
         device=array.path,
         uuid=array.uuid,
@@ -482,4 +506,8 @@ def _describe(array: FakeArray) -> MdArray:
         slow_bitmap=array.slow_bitmap,
         write_mostly=frozenset(m.block.name for m in array.members if m.write_mostly),
         quick=frozenset(m.block.name for m in array.members),
+        level=array.level,
+        journal=journal.member.block.name if journal is not None and journal.is_open else "",
+        broken=journal is not None and (array.broken or journal.failed),
+        paused=array.paused,
     )

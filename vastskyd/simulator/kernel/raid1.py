@@ -1,0 +1,218 @@
+"""Simulates a running md raid1 array: its bitmap, and copying between legs.
+
+Writes have the kernel's order. The bit in the bitmap and the "not clean" flag reach all legs before
+the data does.
+"""
+
+import asyncio
+from collections.abc import Callable
+
+from vastskyd.ports.md import MemberState
+from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
+from vastskyd.simulator.kernel.array_members import LegBitmap, Member
+from vastskyd.simulator.kernel.blocks import Bio, IoError, KernelState, Op
+
+BITMAP_GRAIN = 1
+
+
+class Raid1Array(FakeArray):
+    def __init__(
+        self, kernel: KernelState, name: str, uuid: str, size_bytes: int, copies: int
+    ) -> None:
+        super().__init__(kernel, name, uuid, size_bytes, copies)
+        self.bits = 0
+        self.events_cleared = 0
+        self._bitmap_lock = asyncio.Lock()
+        self._turn = 0
+
+    def fault(self, member: Member) -> bool:
+        """md keeps the last member in sync, but then accepts no more writes (drivers/md/raid1.c,
+        raid1_error)."""
+        if self.in_sync() == [member]:
+            self.broken = True
+            return False
+        return super().fault(member)
+
+    async def initialise(self) -> None:
+        self.bits = self.all_bits()
+        await self.write_bitmap(self.working())
+        await super().initialise()
+
+    def resize(self, copies: int) -> bool:
+        """Changes the number of slots. Like raid1_reshape it closes gaps when there are fewer."""
+        copying = self.sync_action != "idle" or bool(self.need_resync)
+        placed = [m for m in self.members if m.slot is not None]
+        if copying or not self.writable or len(placed) > copies:
+            return copies == self.copies
+        if copies < self.copies:
+            for slot, member in enumerate(sorted(placed, key=lambda m: m.slot or 0)):
+                member.slot = slot
+        self.copies = copies
+        self._promote_spare()
+        self.supers_changed()
+        return True
+
+    async def write_bitmap(self, members: list[Member]) -> None:
+        bio = Bio(Op.WRITE_META, BITMAP_GRAIN, LegBitmap(self.bits, self.events_cleared))
+        await self._send(members, bio)
+
+    async def _write(self, bio: Bio) -> None:
+        async with self._grain_lock(bio.grain):
+            await self._write_legs(bio)
+        if bio.fua:
+            await self._flush()
+
+    async def _write_legs(self, bio: Bio) -> None:
+        if self.clean:
+            self._now_clean(False)
+        await self._set_bit(bio.grain)
+        await self.flush_supers()
+        down = bio.at(DATA_GRAIN + bio.grain)
+        targets = [m for m in self.working() if m.state is not MemberState.SPARE]
+        whole = self.in_sync()
+        written = await self._send(targets, down)
+        await self.flush_supers()
+        if not any(member in whole for member in written):
+            raise IoError(f"{self.name}: no leg took the write")
+        if not self.degraded():
+            self.events_cleared = max(self.events_cleared, self.events)
+
+    async def _flush(self) -> None:
+        targets = [m for m in self.working() if m.state is not MemberState.SPARE]
+        flush = Bio(Op.FLUSH, 0)
+        tasks = [self.kernel.spawn(self._try(member, flush)) for member in targets]
+        answers = await asyncio.gather(*tasks)
+        for member, well in zip(targets, answers, strict=True):
+            if not well:
+                self.fault_but_last(member)
+        if not any(answers):
+            raise IoError(f"{self.name}: no leg took the flush")
+        await self.flush_supers()
+
+    async def _set_bit(self, grain: int) -> None:
+        if self.bits >> grain & 1:
+            return
+        async with self._bitmap_lock:
+            if self.bits >> grain & 1:
+                return
+            wanted = self.bits | 1 << grain
+            value = LegBitmap(wanted, self.events_cleared)
+            await self._send(self.working(), Bio(Op.WRITE_META, BITMAP_GRAIN, value))
+            self.bits = wanted  # only now: the bit must be on disk before anything relies on it
+
+    async def _read(self, grain: int) -> object:
+        while True:
+            whole = self.in_sync()
+            self._turn += 1
+            pending = self.need_resync >> grain & 1
+            first = [m for m in whole if not m.write_mostly] or whole
+            member = whole[0] if pending else first[self._turn % len(first)]
+            try:
+                return await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
+            except IoError:
+                if not self.fault_but_last(member):
+                    raise
+
+    async def _hole(self, grain: int, count: int) -> int:
+        return await self._leg_hole(grain, count)
+
+    async def _clear_bits(self) -> None:
+        async with self._bitmap_lock:
+            busy = self._in_flight or self._super_done < self._super_wanted
+            if busy or self.degraded() or self.need_resync or not self.writable:
+                return
+            self.bits = 0
+            self.events_cleared = self.events
+            await self.write_bitmap(self.working())
+
+    async def renew_bitmap(self) -> None:
+        """Creates a new bitmap with all bits set, as mdadm does.
+
+        A leg that left earlier needs a full resync.
+        """
+        async with self._lock, self._bitmap_lock:
+            self.bits = self.all_bits()
+            self.events_cleared = self.events
+            await self.write_bitmap(self.working())
+            self.slow_bitmap = False
+        self._poke()
+
+    def set_write_mostly(self, member: Member, on: bool) -> None:
+        member.write_mostly = on
+        self.supers_changed()
+
+    async def _sync(self) -> None:
+        while not self.frozen:
+            if self.need_resync:
+                if not await self._copy("resync", self.need_resync, self._resync_targets):
+                    break
+                self.need_resync = 0
+            elif recovering := self._recovering():
+                todo = 0
+                for member in recovering:
+                    todo |= member.todo
+                copied = await self._copy("recover", todo, lambda: recovering)
+                for member in recovering if copied else ():
+                    if member.state is MemberState.RECOVERING:
+                        member.state = MemberState.IN_SYNC
+                        member.todo = 0
+            else:
+                break
+            self.supers_changed()
+        self.sync_action = "idle"
+        self.kernel.notify()
+        self._poke()
+
+    async def _differs(self, grain: int) -> bool:
+        found = set()
+        async with self._grain_lock(grain):
+            for member in self.in_sync():
+                try:
+                    found.add(await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain)))
+                except IoError:
+                    self.fault_but_last(member)
+        return len(found) > 1
+
+    def _resync_targets(self) -> list[Member]:
+        return [m for m in self.in_sync() if m is not self._source()]
+
+    def _source(self) -> Member:
+        """Returns the leg to copy from: the first one that is not write-mostly. Reads ahead of a
+        resync ignore that flag (drivers/md/raid1.c: raid1_sync_request, choose_first_rdev)."""
+        return min(self.in_sync(), key=lambda m: m.write_mostly)
+
+    async def _copy(self, action: str, mask: int, targets: Callable[[], list[Member]]) -> bool:
+        """Copies the grains whose bits are in `mask`. Returns False if no member is left to read
+        from."""
+        self._begin(action)
+        self.kernel.notify()
+        async for grain in self._walk(mask):
+            receivers = [m for m in targets() if m.state is not MemberState.FAULTY]
+            if not receivers:
+                return True
+            async with self._grain_lock(grain):
+                try:
+                    value = await self._read_first(grain)
+                except IoError:
+                    if action == "recover":
+                        for member in receivers:
+                            self.fault(member)
+                    return False
+                bio = Bio(Op.WRITE, DATA_GRAIN + grain, value)
+                await self._send(receivers, bio)
+                await self.flush_supers()
+                if action == "resync":
+                    self.need_resync &= ~(1 << grain)
+            await self._pace()
+            if self.frozen:
+                return False
+        return True
+
+    async def _read_first(self, grain: int) -> object:
+        while True:
+            source = self._source()
+            try:
+                return await source.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
+            except IoError:
+                if not self.fault_but_last(source):
+                    raise
