@@ -95,41 +95,49 @@ class Md(Protocol):
         its path /dev/mdN. md leaves out legs that are out of date. The array is read-only until
         make_writable."""
 
-    async def create_parity(
-        self, uuid: str, name: str, legs: tuple[str, ...], journal: str, geometry: ParityGeometry
-    ) -> str:
-        """Creates a parity array with a write-through journal and no bitmap, and returns its path.
-        All `legs` must read as zeros; the remaining slots are missing. `journal` must be writable.
-        The array is read-only until make_writable."""
+    def supports_parity(self) -> bool:
+        """Returns whether the kernel has md's raid5 and raid6, or can load them."""
 
-    async def assemble_parity(
+    async def create_parity(
         self,
         uuid: str,
         name: str,
         legs: tuple[str, ...],
         journal: str,
+        geometry: ParityGeometry,
         *,
-        whole_set: bool = False,
-        discard_journal: bool = False,
+        zeroed: bool = True,
+    ) -> str:
+        """Creates a parity array with a write-through journal and no bitmap, and returns its path.
+        Slots beyond `legs` are missing. `journal` must be writable. The array is read-only until
+        make_writable.
+
+        `zeroed` states that all legs read as zeros. Otherwise the array has a `paused` resync once
+        it is writable, and no leg may be missing. Raises ConflictError if legs are too few.
+        """
+
+    async def assemble_parity(
+        self, uuid: str, name: str, legs: tuple[str, ...], journal: str, *, force: bool = False
     ) -> str:
         """Assembles a parity array and returns its path. This replays the journal, so the previous
         head must be fenced and `journal` writable. It waits as long as the replay makes progress.
-        Legs that are stale or partly rebuilt are left out. Raises ConflictError, and changes
-        nothing, if too few remain or if the journal is blank or stale. The array is read-only until
-        make_writable.
+        Legs that are blank, unreadable, stale or partly rebuilt are left out. Raises ConflictError,
+        and changes nothing, if too few remain or if the journal is known to be stale. The array is
+        read-only until make_writable.
 
-        `whole_set` states that `legs` has every leg of the committed set. Only then is an array
-        that was `broken` by too many failed legs restored, from the legs that it last worked with.
+        A blank journal is formatted. Never pass a copy that may lack entries: replaying it would
+        undo later writes.
 
-        `discard_journal` formats the journal instead of replaying it. Use it whenever the journal
-        may lack entries, since replaying such a copy would undo later writes.
+        `force` restores an array that was `broken` by too many failed legs, from the legs that it
+        last worked with. That is safe if `legs` has the whole committed set. It has no effect on
+        other arrays, so it does not admit their stale legs.
 
-        After either, and after a failure of the journal, an array that has all its legs recomputes
-        its parity: once writable, it has a `paused` resync.
+        If the array was broken or its journal blank, and it has all its legs, it recomputes its
+        parity: once writable, it has a `paused` resync.
         """
 
     async def resume_sync(self, device: str) -> None:
-        """Lets a `paused` sync of a parity array run to its end.
+        """Lets a `paused` sync of a parity array run to its end; does nothing for other arrays.
 
         md bypasses the journal for rows that it is syncing (drivers/md/raid5-cache.c,
         r5l_write_stripe). The sync therefore advances in windows, and writes to the current window
