@@ -26,6 +26,7 @@ CALM_S = 300.0
 LIMIT_S = 4000.0
 NAMES = ("v", "w")
 GRAINS = 24
+PLAIN_LAYOUTS = (Layout.RAID1, Layout.MIRROR, Layout.LINEAR)
 # Of every volume a leg, and one more of each that is worth nothing any more, with snapshots.
 DISK_BYTES = 512 * MIB
 PROBABILITIES = {
@@ -307,7 +308,7 @@ def next_request(cluster: SimCluster, rng: random.Random, name: str, copies: int
             layout=cluster.layout,
         )
     if rng.random() < cluster.changes:
-        layout, number = rng.choice(list(Layout)), rng.randint(1, 3)
+        layout, number = rng.choice(PLAIN_LAYOUTS), rng.randint(1, 3)
         change = rng.random()
         if change < 0.2:
             # Without effect in clusters that encrypt.

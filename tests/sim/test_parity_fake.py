@@ -46,7 +46,7 @@ class Bench:
         legs = self.paths(*self.legs)
         await self._use(await self.md.create_parity(UUID, "a", legs, journal, self.geometry))
 
-    async def reboot(self, *legs: int) -> None:
+    async def reboot(self, *legs: int, **options: bool) -> None:
         self.world.power_cut("h")
         self.world.power_on("h")
         for media in self.host.media:
@@ -54,7 +54,8 @@ class Bench:
         self.md = self.world.ports("h").kernel.md
         journal = await self.md.assemble(JOURNAL_UUID, "j", self.paths(-1))
         await self.md.make_writable(journal)
-        await self._use(await self.md.assemble_parity(UUID, "a", self.paths(*legs), journal))
+        paths = self.paths(*legs)
+        await self._use(await self.md.assemble_parity(UUID, "a", paths, journal, **options))
 
     async def _use(self, device: str) -> None:
         array = self.host.kernel.find(device)
@@ -81,6 +82,7 @@ class Bench:
         await self.md.resume_sync(self.array.path)
         while self.array.sync_action != "idle":
             await self.host.kernel.changed.wait()
+        await self.array.flush_supers()
 
     async def tear_write(self, grain: int, tag: int) -> None:
         """Starts a write that reaches the parity, but not the grain's own leg."""
@@ -145,9 +147,7 @@ def test_only_the_journal_closes_the_write_hole(keeps_records: bool) -> None:
     async def test(bench: Bench) -> None:
         await bench.write(1, 5)
         await bench.tear_write(0, 6)
-        if not keeps_records:
-            bench.host.media[-1].clear(DATA_GRAIN + 1, JOURNAL_BYTES // MIB - 1)
-        await bench.reboot(0, 2)
+        await bench.reboot(0, 2, discard_journal=not keeps_records)
         assert (await bench.read(0, 1) == [6, 5]) is keeps_records
         assert (await bench.read(1) == [5]) is keeps_records
 
@@ -186,6 +186,8 @@ def test_md_fails_one_leg_too_many_and_remembers_it() -> None:
         await bench.array.flush_supers()
         with pytest.raises(ConflictError):
             await bench.reboot(*bench.legs)
+        await bench.reboot(*bench.legs, whole_set=True)
+        assert [member.slot for member in bench.array.members] == [0, 1]
 
     on_bench(test)
 
@@ -211,7 +213,10 @@ def test_writes_fail_with_the_journal() -> None:
         with pytest.raises(IoError):
             await bench.write(0, 2)
         assert await bench.read(0) == [1]
-        assert len(bench.array.in_sync()) == 3
+        await bench.array.flush_supers()
+        await bench.reboot(*bench.legs)
+        assert bench.array.sync_action == "resync"
+        await bench.sync()
 
     on_bench(test)
 

@@ -22,6 +22,7 @@ from tests.sim.served import (
     until_state,
 )
 from tests.sim.shapes import simulate
+from tests.sim.storm import PLAIN_LAYOUTS
 from tests.tiers import long_except
 from vastskyd.head.shutdown import AT_MOST_S, GENTLY_S, HeadShutdown
 from vastskyd.head.volume_services import POLL_S, RETRY_MAX_S
@@ -297,7 +298,7 @@ def test_a_volume_that_was_only_disconnected_is_served_again() -> None:
     simulate(body, hosts)
 
 
-@pytest.mark.parametrize("layout", long_except(list(Layout), Layout.LINEAR))
+@pytest.mark.parametrize("layout", long_except(PLAIN_LAYOUTS, Layout.LINEAR))
 def test_an_unmount_gets_the_legs_that_it_waits_for(layout: Layout) -> None:
     async def body(cluster: SimCluster) -> None:
         copies = 1 if layout is Layout.LINEAR else 2

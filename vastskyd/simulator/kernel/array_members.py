@@ -25,6 +25,7 @@ class LegSuper:
     by_bitmap: bool
     write_mostly: bool = False
     level: int = 1
+    journal_failed: bool = False
 
 
 @dataclass(frozen=True)

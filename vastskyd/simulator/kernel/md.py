@@ -222,6 +222,8 @@ class FakeMd:
             _must_fit(block, array.leg_bytes)
             if array.level > 1 and array.broken:
                 raise DeviceError(f"{device} has failed, so mdadm adds no leg")
+            if array.level > 1 and array.free_slot() is None:
+                raise BusyError(f"{device} has no free slot")
             work = self._add(array, block, fresh)
             await self._kernel.call(f"add {leg} to {device}", work, CALL_TIMEOUT_S, a_process=True)
 
@@ -264,7 +266,7 @@ class FakeMd:
                 return
             work = array.locked(partial(array.fault_but_last, member))
             if not await self._kernel.call(f"fail {leg}", work, CALL_TIMEOUT_S, a_process=True):
-                raise ConflictError(f"{leg} is the last leg in sync of {device}: md keeps it")
+                raise ConflictError(f"{leg} is needed by {device}: too few other legs are in sync")
 
     async def remove(self, device: str, leg: str) -> None:
         async with self._door.step("md.remove"):
@@ -333,6 +335,8 @@ class FakeMd:
             await self._start_check(self._array(device), "check")
 
     async def _start_check(self, array: FakeArray, action: str) -> None:
+        if array.level > 1 and len(array.in_sync()) <= array.data_legs:
+            raise ConflictError(f"{array.path} has no redundancy to check")
         work = array.locked(partial(array.start_check, action))
         if not await self._kernel.call(f"{action} {array.path}", work, CALL_TIMEOUT_S):
             raise BusyError(f"{array.path}: something is being copied")

@@ -7,6 +7,7 @@ an array with a journal clean at all times (super_1_sync, MD_JOURNAL_CLEAN).
 
 import asyncio
 import contextlib
+import dataclasses
 from collections.abc import AsyncIterator, Iterable, Sequence
 
 from vastskyd.model.units import GRAIN_BYTES
@@ -17,7 +18,7 @@ from vastskyd.simulator.kernel.blocks import Bio, IoError, KernelState, Op, Patc
 from vastskyd.simulator.kernel.journal import Journal
 from vastskyd.simulator.kernel.stripes import Stripes
 
-_PARITY_LEGS = {5: 1, 6: 2}
+PARITY_LEGS = {5: 1, 6: 2}
 
 
 class ParityArray(FakeArray):
@@ -28,10 +29,10 @@ class ParityArray(FakeArray):
         self, kernel: KernelState, name: str, uuid: str, geometry: ParityGeometry, journal: Journal
     ) -> None:
         self.level = geometry.level
-        self.data_legs = geometry.slots - _PARITY_LEGS[geometry.level]
+        self.data_legs = geometry.slots - PARITY_LEGS[geometry.level]
         super().__init__(kernel, name, uuid, geometry.leg_bytes * self.data_legs, geometry.slots)
         self.leg_bytes = geometry.leg_bytes
-        self.stripes = Stripes(self.data_legs, _PARITY_LEGS[geometry.level])
+        self.stripes = Stripes(self.data_legs, PARITY_LEGS[geometry.level])
         self.journal = journal
         self.window = range(0)
         self._syncing_row: int | None = None
@@ -60,6 +61,7 @@ class ParityArray(FakeArray):
         journal (raid5_error)."""
         if member.state is MemberState.IN_SYNC and member is not self.journal.member:
             self.broken |= len(self.in_sync()) <= self.data_legs
+        self.need_resync = 0
         super().fault(member)
         self.journal.changed.fire()
         self._pace_changed.fire()
@@ -69,6 +71,13 @@ class ParityArray(FakeArray):
         tail = self.journal.tail
         await super().write_supers()
         self.journal.tail_stored(tail)
+
+    def _super(self, member: Member, roles: tuple[tuple[int, int], ...]) -> LegSuper:
+        return dataclasses.replace(
+            super()._super(member, roles),
+            clean=not self.need_resync,
+            journal_failed=self.journal.failed,
+        )
 
     def _super_write(self, member: Member, content: LegSuper) -> Bio:
         if member is self.journal.member:
@@ -203,7 +212,7 @@ class ParityArray(FakeArray):
         def cost(columns: Iterable[int]) -> int:
             return sum(1 if self._source(row, at) else 2 * self.copies for at in columns)
 
-        updates = cost(updated) < cost(others)
+        updates = cost(updated) < cost(others) and not self.need_resync
         is_partial = isinstance(content, Patch)
         old = await self._read_row(row, updated if updates else others + [column] * is_partial)
         value = content.apply(old[column]) if isinstance(content, Patch) else content
@@ -280,7 +289,11 @@ class ParityArray(FakeArray):
         return grain in self.window or super()._is_suspended(grain)
 
     async def _sync(self) -> None:
-        """Rebuilds the recovering members. After an interruption it begins again, paused."""
+        """Recomputes the parity, or rebuilds the recovering members. After an interruption it
+        begins again, paused."""
+        if self.need_resync:
+            await self._resync()
+            self._begin("recover")
         while (targets := self._recovering()) and not self._is_interrupted(targets):
             self._rebuilding = targets
             self.kernel.notify()
@@ -295,6 +308,17 @@ class ParityArray(FakeArray):
         self.sync_action, self.paused = "idle", False
         self.kernel.notify()
         self._poke()
+
+    async def _resync(self) -> None:
+        while self.paused and self.need_resync and not self.frozen:
+            await self._pace_changed.wait()
+        async for row in self._walk(self.all_bits()):
+            if self.frozen or not self.need_resync:
+                return
+            await self._differs(row)
+            await self._pace()
+        self.need_resync = 0
+        self.supers_changed()
 
     async def _rebuild(self, targets: list[Member]) -> bool:
         await self._until_resumed(targets)
@@ -330,6 +354,6 @@ class ParityArray(FakeArray):
                 return False
             parity = self.stripes.parity({at: found[at] for at in self.stripes.data_columns})
             wrong = {at: value for at, value in parity.items() if found[at] != value}
-            if self.sync_action == "repair":
+            if self.sync_action != "check":
                 await self._write_chunks(grain, wrong)
             return bool(wrong)

@@ -1,14 +1,25 @@
 """Simulates mdadm and md's sysfs for raid5 and raid6 arrays."""
 
 import asyncio
+from dataclasses import dataclass, replace
 from functools import partial
 
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError
 from vastskyd.ports.md import ParityGeometry
-from vastskyd.simulator.kernel.blocks import Block, IoError
+from vastskyd.simulator.kernel.array_members import LegSuper
+from vastskyd.simulator.kernel.blocks import CALL_TIMEOUT_S, Block, IoError
 from vastskyd.simulator.kernel.journal import Journal, read_journal_super
-from vastskyd.simulator.kernel.md import FakeMd, find_legs, is_fresh
-from vastskyd.simulator.kernel.parity import ParityArray
+from vastskyd.simulator.kernel.md import FakeMd, FoundLeg, find_legs, is_fresh
+from vastskyd.simulator.kernel.parity import PARITY_LEGS, ParityArray
+
+
+@dataclass(frozen=True)
+class _Plan:
+    """How to assemble an array. Without a `tail`, the journal is formatted."""
+
+    legs: list[FoundLeg]
+    state: LegSuper
+    tail: int | None
 
 
 class FakeParityMd(FakeMd):
@@ -34,47 +45,39 @@ class FakeParityMd(FakeMd):
             # Like mdadm, it starts at a random record, which makes older ones invalid.
             log = Journal(self._unused_journal(journal), uuid, self._kernel.rng.getrandbits(32))
             new = partial(ParityArray, self._kernel, uuid=uuid, geometry=geometry, journal=log)
-            if len(blocks) < new("").data_legs:
+            if len(blocks) < geometry.slots - PARITY_LEGS[geometry.level]:
                 raise DeviceError(f"{name}: too many legs are missing")
             return await self._make(f"create {name}", self._create(new, blocks))
 
     async def assemble_parity(
-        self, uuid: str, name: str, legs: tuple[str, ...], journal: str
+        self,
+        uuid: str,
+        name: str,
+        legs: tuple[str, ...],
+        journal: str,
+        *,
+        whole_set: bool = False,
+        discard_journal: bool = False,
     ) -> str:
         async with self._door.step("md.assemble_parity"):
             if (running := self._by_uuid(uuid)) is not None:
                 return running.path
             blocks = [self._kernel.find(leg) for leg in legs]
-            work = self._assemble_parity(uuid, name, blocks, self._unused_journal(journal))
-            return await self._make(f"assemble {name}", work)
+            device = self._unused_journal(journal)
+            async with self._making:
+                plan = _plan(uuid, name, blocks, None if discard_journal else device, whole_set)
+                chosen = await self._kernel.call(f"examine {name}", plan, CALL_TIMEOUT_S)
+            return await self._make(f"assemble {name}", self._assemble_parity(chosen, device))
 
-    async def _assemble_parity(
-        self, uuid: str, name: str, blocks: list[Block], journal: Block
-    ) -> str:
-        """The journal's superblock counts like a leg's: it can be stale, or be the freshest and
-        make legs stale (drivers/md/md.c: analyze_sbs, super_1_validate)."""
-        found = await find_legs(uuid, name, blocks)
-        on_journal = await read_journal_super(journal)
-        newest_leg = max((leg.super for leg in found), key=lambda each: each.events)
-        if on_journal is None or on_journal.array.array_uuid != uuid:
-            raise ConflictError(f"{name}: {journal.name} is not its journal")
-        if on_journal.array.events + 1 < newest_leg.events:
-            raise ConflictError(f"{name}: its journal is stale")
-        freshest = max(newest_leg, on_journal.array, key=lambda each: each.events)
-        accepted = [
-            leg
-            for leg in found
-            if is_fresh(leg.super, newest_leg)
-            and not leg.super.recovering
-            and leg.super.events + 1 >= freshest.events
-            and leg.super.member in dict(freshest.roles)
-        ]
-        geometry = ParityGeometry(freshest.level, freshest.copies, freshest.size_bytes)
-        log = Journal(journal, uuid, on_journal.tail)
-        array = ParityArray(self._kernel, self._free_name(), uuid, geometry, log)
-        if len(accepted) < array.data_legs:
-            raise ConflictError(f"{name}: only {len(accepted)} legs are up to date")
-        await self._bind(array, accepted, freshest)
+    async def _assemble_parity(self, plan: _Plan, journal: Block) -> str:
+        state = plan.state
+        tail = self._kernel.rng.getrandbits(32) if plan.tail is None else plan.tail
+        log = Journal(journal, state.array_uuid, tail)
+        geometry = ParityGeometry(state.level, state.copies, state.size_bytes)
+        array = ParityArray(self._kernel, self._free_name(), state.array_uuid, geometry, log)
+        await self._bind(array, plan.legs, state)
+        if not (state.clean or array.degraded()):
+            array.need_resync = array.all_bits()
         log.open(array.label)
         await asyncio.shield(self._kernel.spawn(self._start(array)))
         return array.path
@@ -95,3 +98,42 @@ class FakeParityMd(FakeMd):
     async def start_repair(self, device: str) -> None:
         async with self._door.step("md.start_repair"):
             await self._start_check(self._parity(device), "repair")
+
+
+async def _plan(
+    uuid: str, name: str, blocks: list[Block], journal: Block | None, whole_set: bool
+) -> _Plan:
+    """Chooses the legs. The journal's superblock counts like a leg's: it can be stale, or be the
+    freshest and make legs stale (drivers/md/md.c: analyze_sbs, super_1_validate)."""
+    found = [leg for leg in await find_legs(uuid, name, blocks) if not leg.super.recovering]
+    if not found:
+        raise ConflictError(f"{name}: no leg is complete")
+    found.sort(key=lambda leg: -leg.super.events)
+    newest = state = found[0].super
+    tail = None
+    if journal is not None:
+        on_journal = await read_journal_super(journal)
+        if on_journal is None or on_journal.array.array_uuid != uuid:
+            raise ConflictError(f"{name}: {journal.name} is not its journal")
+        if on_journal.array.events + 1 < newest.events and not newest.journal_failed:
+            raise ConflictError(f"{name}: its journal is stale")
+        state, tail = max(newest, on_journal.array, key=lambda each: each.events), on_journal.tail
+    needed = state.copies - PARITY_LEGS[state.level]
+    legs = [leg for leg in _current(found, state) if is_fresh(leg.super, newest)]
+    if len(legs) < needed <= len(found) and whole_set:
+        last = found[needed - 1].super
+        legs = _current(found, last)
+        state = replace(last, events=state.events, clean=False)
+    if len(legs) < needed:
+        raise ConflictError(f"{name}: only {len(legs)} legs are up to date")
+    if journal is None or newest.journal_failed:
+        state = replace(state, clean=False)
+    return _Plan(legs, state, tail)
+
+
+def _current(found: list[FoundLeg], state: LegSuper) -> list[FoundLeg]:
+    """Returns the legs that this superblock counts as working, and that are not stale."""
+    roles = dict(state.roles)
+    return [
+        leg for leg in found if leg.super.events + 1 >= state.events and leg.super.member in roles
+    ]
