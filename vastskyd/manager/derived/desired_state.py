@@ -4,9 +4,10 @@ from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.rules.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.migration import leg_to_drop
 from vastskyd.manager.rules.redundancy import is_condemned
+from vastskyd.manager.rules.scrub import rewrites_parity
 from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import has_rebooted
+from vastskyd.manager.state.leg_status import has_rebooted, is_readable, may_have_suspects
 from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, previous_versions
 from vastskyd.manager.state.stores import object_service
@@ -248,6 +249,7 @@ def volume_spec(
             else _change_spec(context, head, volume, attachment, segment, segment.change),
             parity=segment.parity,
             copies=segment.copies,
+            rewrite_parity=scrub is not None and rewrites_parity(scrub, segment),
         )
         for segment in volume.active_segments()
     )
@@ -384,7 +386,11 @@ def _leg_spec(
         and status.condition is _READY
         and status.epoch == attachment.epoch
         and (local or (status.exported_to, status.transport) == (head.id, transport))
-        and (leg.state in (_IN_SYNC, _JOINING) or leg.extent in admitted)
+        and (
+            leg.state in (_IN_SYNC, _JOINING)
+            or leg.extent in admitted
+            or _may_be_needed(context, segment)
+        )
     )
     if not node_status.seen and not local:
         ready = was_exported(attachment, leg)
@@ -410,6 +416,11 @@ def _leg_spec(
         expected=is_starting and node_status.online and node_status.seen,
         suspect=_is_suspect(context, volume, attachment, segment, node.id),
     )
+
+
+def _may_be_needed(context: PlanningContext, segment: Segment) -> bool:
+    """Returns whether a parity array can start only with a leg from outside the in-sync set."""
+    return segment.parity is not None and not is_readable(context, segment)
 
 
 def _endpoints(
@@ -438,7 +449,7 @@ def _is_suspect(
     if node == attachment.head and (not attachment.mending or has_readers(volume)):
         is_unknown = attachment.state is _ATTACHED or not context.node_status[node].fresh
         was_unclean |= is_unknown or has_rebooted(context, attachment)
-    return was_unclean and LAYOUTS[volume.layout_of(segment)].drops_legs
+    return was_unclean and may_have_suspects(volume, segment)
 
 
 def manager_disk_info(context: PlanningContext, disk: Disk) -> ManagerDiskInfo:

@@ -16,10 +16,16 @@ from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.maintenance import keep_in_use
 from vastskyd.manager.state.absences import is_restarting
 from vastskyd.manager.state.backups import has_readers, readers_of
-from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import assembly_progress, suspect_legs, volume_status
+from vastskyd.manager.state.context import PlanningContext, segment_name
+from vastskyd.manager.state.leg_status import (
+    assembly_progress,
+    required_segments,
+    suspect_legs,
+    volume_status,
+)
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     SERVING,
     Attachment,
@@ -41,8 +47,10 @@ from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.revisions import revision_after_rebuild
 from vastskyd.model.state.quorum import (
     has_all_writes,
+    recovery_candidates,
     recovery_quorum,
     recovery_set,
+    spare_legs,
     stale_leg_advice,
 )
 from vastskyd.model.state.reported_state import ExtentCondition, VolumeCondition, VolumeStatus
@@ -67,9 +75,9 @@ def _with_state(
 
 
 def fenced_legs(context: PlanningContext, segment: Segment, epoch: int) -> list[ExtentId]:
-    """Returns the committed legs whose storage hosts report this epoch or a later one."""
+    """Returns the legs that recovery may use and whose hosts report this epoch or a later one."""
     fenced = []
-    for extent in recovery_set(segment):
+    for extent in recovery_candidates(segment):
         node = context.node_of(extent)
         status = None if node is None else context.node_status.extent(node, extent)
         if (
@@ -103,7 +111,7 @@ def _has_restarting_host(context: PlanningContext, volume: Volume) -> bool:
     daemon or the manager restarts."""
     nodes = {
         context.node_of(extent)
-        for each in volume.active_segments()
+        for each in required_segments(volume)
         for extent in recovery_set(each)
     }
     return any(
@@ -122,31 +130,43 @@ def _missing_quorum(context: PlanningContext, volume: Volume, attachment: Attach
     acknowledged writes can be read.
     """
     missing = ""
-    for segment in volume.active_segments():
+    for segment in required_segments(volume):
         fenced = fenced_legs(context, segment, attachment.epoch)
         committed = len(recovery_set(segment))
-        need = committed if segment.in_doubt else recovery_quorum(committed, segment.parity)
-        if attachment.forced or not committed:
+        need = recovery_quorum(committed, segment.parity, in_doubt=segment.in_doubt)
+        if segment.parity is None and (attachment.forced or not committed):
             need = 1
-        if len(fenced) < need:
-            missing = (
-                f"segment {segment.index} has {len(fenced)} of {committed} in-sync legs reachable "
-                f"and needs {need}"
-            )
+        if len(fenced) >= need:
+            continue
+        have = len(set(fenced).intersection(recovery_set(segment)))
+        missing = (
+            f"{segment_name(volume, segment)} has {have} of {committed} in-sync legs reachable and"
+            f" needs {need}"
+        )
+        if not is_journal(segment.index):
+            return missing
+        missing += f". {_force_advice(volume, attachment)}"
     return missing
+
+
+def _force_advice(volume: Volume, attachment: Attachment) -> str:
+    if attachment.forced:
+        return "Enrol a disk with space for a new journal"
+    return (
+        "Restore its legs, or accept that data which was being written may be damaged:"
+        f" `vastskyctl volume attach {volume.name} HEAD --force`"
+    )
 
 
 def _only_suspect_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
     """Describes a segment whose fenced legs may all lack an acknowledged write; empty if there is
     none."""
-    for segment in () if attachment.forced else volume.active_segments():
+    for segment in () if attachment.forced else required_segments(volume):
         suspect = suspect_legs(context, volume, segment) if segment.initialised else {}
         fenced = fenced_legs(context, segment, attachment.epoch) if suspect else []
-        if suspect and not has_all_writes(
-            len(recovery_set(segment)), fenced, suspect, segment.parity
-        ):
+        if suspect and not has_all_writes(len(recovery_set(segment)), fenced, suspect):
             advice = stale_leg_advice(volume.name, suspect.values(), attachment.head)
-            return f"segment {segment.index}: {advice}"
+            return f"{segment_name(volume, segment)}: {advice}"
     return ""
 
 
@@ -160,11 +180,13 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
         why = f"{attachment.head} has not reported that it can serve a mounted volume"
         _fail_late_attach(context, volume, attachment, why)
         return
+    if attachment.forced:
+        volume = _replace_lost_journals(context, volume, attachment)
     missing = _missing_quorum(context, volume, attachment)
     if missing := missing or _only_suspect_legs(context, volume, attachment):
         _fail_late_attach(context, volume, attachment, missing)
         return
-    for segment in volume.active_segments():  # a leg that is not waited for falls behind
+    for segment in required_segments(volume):  # a leg that is not waited for falls behind
         if _may_still_be_fenced(context, segment, fenced_legs(context, segment, attachment.epoch)):
             return
     is_urgent = attachment.forced or attachment.fences is not None
@@ -177,9 +199,49 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     _with_state(context, volume, fenced, AttachmentState.ATTACHING)
 
 
+def _replace_lost_journals(
+    context: PlanningContext, volume: Volume, attachment: Attachment
+) -> Volume:
+    """Gives up the journals of which no in-sync leg is left, if nothing else prevents the attach.
+    They get zeroed legs (redundancy.py), which the head adopts as an empty journal."""
+    if _has_restarting_host(context, volume) or not all(
+        spare_legs(each, len(fenced_legs(context, each, attachment.epoch))) >= 0
+        for each in volume.segments
+    ):
+        return volume
+    for segment in volume.segments:
+        if segment.parity is None:
+            continue
+        journal = volume.segment(segment.parity.journal)
+        if (
+            fenced_legs(context, journal, attachment.epoch)
+            or _may_still_be_fenced(context, journal, [])
+            or not (journal.initialised or journal.in_doubt or journal.in_sync())
+        ):
+            continue
+        volume = context.put_segment(volume, _without_legs(context, journal))
+        volume = context.put_segment(volume, msgspec.structs.replace(segment, journal_lost=True))
+        message = (
+            f"volume {volume.name}: the journal of segment {segment.index} is lost and is replaced;"
+            " data that was being written there may be damaged"
+        )
+        context.event(Severity.ERROR, "leg-lost", volume.id, message)
+    return volume
+
+
+def _without_legs(context: PlanningContext, journal: Segment) -> Segment:
+    """Returns the journal as an unwritten one with only failed legs."""
+    lost = tuple(leg.extent for leg in journal.legs)
+    legs = context.with_leg_states(journal, dict.fromkeys(lost, LegState.FAILED)).legs
+    return msgspec.structs.replace(journal, legs=legs, initialised=False, in_doubt=False)
+
+
 def _fail_unfenced_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> Volume:
-    """Fails the legs that a forced attach omits, since they may hold newer writes."""
-    for segment in volume.active_segments():
+    """Fails the legs that a forced attach omits, since they may hold newer writes. A leg with parity
+    is kept: md may find that it is needed, and otherwise rebuilds all of it."""
+    for segment in required_segments(volume):
+        if segment.parity is not None:
+            continue
         fenced = fenced_legs(context, segment, attachment.epoch)
         lost = {leg: LegState.FAILED for leg in recovery_set(segment) if leg not in fenced}
         volume = context.put_segment(volume, context.with_leg_states(segment, lost))
@@ -192,7 +254,7 @@ def _settle_doubtful_legs(context: PlanningContext, volume: Volume) -> Volume:
     All possible members of the in-sync set are reachable, so they become the set, with a revision
     higher than any on a disk.
     """
-    for segment in volume.active_segments():
+    for segment in required_segments(volume):
         if segment.in_doubt:
             joining = dict.fromkeys(segment.in_state(LegState.JOINING), LegState.IN_SYNC)
             after = context.with_leg_states(segment, joining)

@@ -28,6 +28,8 @@ from vastskyd.manager.state.leg_status import (
     lacks_legs,
     leg_statuses,
     reachable,
+    reachable_spare_legs,
+    required_segments,
     suspect_legs,
     volume_status,
 )
@@ -35,6 +37,7 @@ from vastskyd.manager.state.placement import FreeSpace
 from vastskyd.manager.state.sector_sizes import can_replace
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
@@ -85,7 +88,7 @@ def repair_detached(context: PlanningContext) -> None:
 
 def _good_legs(context: PlanningContext, volume: Volume) -> int:
     return min(
-        (sum(reachable(context, extent) for extent in s.in_sync()) for s in volume.segments),
+        (reachable_spare_legs(context, segment) for segment in required_segments(volume)),
         default=0,
     )
 
@@ -117,7 +120,7 @@ class RepairCheck:
                 LAYOUTS[volume.layout_of(segment)].redundant
                 and self._segment_needs_repair(volume, segment)
             )
-            for segment in volume.segments
+            for segment in required_segments(volume)
         )
 
     def _segment_needs_repair(self, volume: Volume, segment: Segment) -> bool:
@@ -126,7 +129,9 @@ class RepairCheck:
         if volume.unclean:
             return True
         in_sync = segment.in_sync()
-        if len(in_sync) > volume.copies and all(reachable(self.context, each) for each in in_sync):
+        if len(in_sync) > volume.copies_of(segment) and all(
+            reachable(self.context, each) for each in in_sync
+        ):
             return True  # the additional leg of a migration is complete
         return any(self._leg_needs_repair(volume, segment, leg) for leg in segment.legs)
 
@@ -145,14 +150,15 @@ class RepairCheck:
 
     def can_replace(self, volume: Volume, segment: Segment, lost: ExtentId) -> bool:
         """Returns whether a disk has space to replace this leg, or a replacement exists already."""
-        if len(segment.legs) > volume.copies:
+        if len(segment.legs) > volume.copies_of(segment):
             return True
         return can_replace(self.context, volume, segment, lost, self._spaces)
 
     def _can_migrate(self, volume: Volume, segment: Segment, failing: ExtentId) -> bool:
         """Returns whether the leg can be copied off its failing disk."""
         return (
-            len(segment.legs) <= volume.copies
+            segment.parity is None  # its move is a layout change, which begins without a head
+            and len(segment.legs) <= volume.copies_of(segment)
             and reachable(self.context, failing)
             and place_elsewhere(self.context, volume, segment, failing, self._spaces) is not None
         )
@@ -161,17 +167,17 @@ class RepairCheck:
         """Returns whether a recovery quorum of each segment is ready, and no leg is temporarily
         unreachable: such a leg would fall behind.
         """
-        return all(self._has_quorum(volume, segment) for segment in volume.segments)
+        return all(self._has_quorum(volume, segment) for segment in required_segments(volume))
 
     def _has_quorum(self, volume: Volume, segment: Segment) -> bool:
         committed = recovery_set(segment)
         ready_legs = [extent for extent in committed if self._is_ready(extent)]
         suspect = suspect_legs(self.context, volume, segment)
-        need = len(committed) if segment.in_doubt else recovery_quorum(len(committed))
+        need = recovery_quorum(len(committed), segment.parity, in_doubt=segment.in_doubt)
         return (
             bool(committed)
             and len(ready_legs) >= need
-            and has_all_writes(len(committed), ready_legs, suspect)
+            and has_all_writes(len(committed), ready_legs, suspect, segment.parity)
             and all(extent in ready_legs or is_gone(self.context, extent) for extent in committed)
         )
 
@@ -186,7 +192,8 @@ def _delays_change(volume: Volume, segment: Segment) -> bool:
     """Returns whether a change of the segment's legs waits until its array has been complete once,
     as is required after a rebuild of the records.
     """
-    return segment.in_doubt and (segment.layout is not None or len(segment.legs) != volume.copies)
+    converts = segment.layout is not None and not is_journal(segment.index)
+    return segment.in_doubt and (converts or len(segment.legs) != volume.copies_of(segment))
 
 
 def repair_note(context: PlanningContext, volume: Volume) -> str:
@@ -298,7 +305,7 @@ def _follow_repair(check: RepairCheck, volume: Volume, attachment: Attachment) -
     elif not _is_stalled(context, volume, attachment):
         context.clear_timers(volume.id, _STALLED)
     else:
-        revisions = sum(segment.revision for segment in volume.segments)
+        revisions = sum(segment.revision for segment in required_segments(volume))
         progress = assembly_progress(volume_status(context, volume))
         at = f"{attachment.epoch} {attachment.state} {revisions} {progress}"
         if context.condition_lasted_s(volume.id, _STALLED, at) >= context.policy.attach_timeout_s:
@@ -325,9 +332,9 @@ def _is_stalled(context: PlanningContext, volume: Volume, attachment: Attachment
         leg.extent in admitted
         or leg.state is LegState.JOINING
         or (leg.state is LegState.IN_SYNC and is_gone(context, leg.extent))
-        or len(segment.in_sync()) > volume.copies
+        or len(segment.in_sync()) > volume.copies_of(segment)
         or is_copied(segment)
-        for segment in volume.segments
+        for segment in required_segments(volume)
         for leg in segment.legs
     )
 
@@ -350,7 +357,7 @@ def _give_up(context: PlanningContext, volume: Volume, attachment: Attachment) -
 def _finish(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
     was_mended = (volume.id, _CLONED) not in context.condition_timers
     if attachment.state is AttachmentState.ATTACHED and was_mended:
-        if all(_is_whole(context, volume, segment) for segment in volume.segments):
+        if all(_is_whole(context, volume, segment) for segment in required_segments(volume)):
             message = (
                 f"volume {volume.name} is fully redundant: it was repaired on {attachment.head}"
             )
@@ -366,7 +373,7 @@ def _finish(context: PlanningContext, volume: Volume, attachment: Attachment) ->
 
 def _is_whole(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
     good = [extent for extent in segment.in_sync() if not is_gone(context, extent)]
-    return len(good) >= volume.copies
+    return len(good) >= volume.copies_of(segment)
 
 
 def _begin_detach(

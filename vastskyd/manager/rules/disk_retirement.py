@@ -11,9 +11,11 @@ from vastskyd.manager.rules.migration import legs_on, outlook, volumes_without_s
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import SERVING, Disk, DiskState, LegState, Severity
+from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.cluster.records import SERVING, Disk, DiskState, LegState, Segment, Severity
 from vastskyd.model.errors import BusyError, CancelledError, ConflictError
 from vastskyd.model.ids import DiskId, NodeId
+from vastskyd.model.state.quorum import spare_legs
 from vastskyd.model.state.reported_state import ExtentCondition
 
 CURRENT = (LegState.IN_SYNC, LegState.JOINING)
@@ -59,15 +61,22 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
 
 
 def volumes_only_on(context: PlanningContext, disk: Disk) -> list[str]:
-    """Returns the volumes whose in-sync legs are all on this disk's host."""
+    """Returns the volumes whose data cannot be read without this disk's host."""
     return sorted(
         {
             volume.name
             for volume, segment, leg in legs_on(context, disk)
             if leg.state in CURRENT
-            and all(context.node_of(extent) in (None, disk.node) for extent in segment.in_sync())
+            and not is_journal(segment.index)
+            and depends_on(context, segment, disk.node)
         }
     )
+
+
+def depends_on(context: PlanningContext, segment: Segment, node: NodeId) -> bool:
+    """Returns whether the in-sync legs on other hosts lack some of the segment's data."""
+    elsewhere = [each for each in segment.in_sync() if context.node_of(each) not in (None, node)]
+    return spare_legs(segment, len(elsewhere)) < 0
 
 
 def host_hint(node: NodeId, volumes_only_on: list[str]) -> str:

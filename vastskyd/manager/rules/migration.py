@@ -11,8 +11,13 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from vastskyd.manager.rules.redundancy import disks_of, remove_leg, start_rebuild
-from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.leg_status import leg_statuses, reachable, recorded_legs
+from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.leg_status import (
+    leg_statuses,
+    reachable,
+    recorded_legs,
+    required_segments,
+)
 from vastskyd.manager.state.placement import FreeSpace, Location, PlacedExtent, separation
 from vastskyd.manager.state.sector_sizes import (
     place_matching_leg,
@@ -20,6 +25,7 @@ from vastskyd.manager.state.sector_sizes import (
     sector_size_note,
 )
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     AttachmentState,
     Disk,
@@ -39,7 +45,7 @@ def migrate_legs(context: PlanningContext) -> None:
     segments = [
         (volume.id, segment.index)
         for volume in context.volumes()
-        for segment in volume.segments
+        for segment in required_segments(volume)
         if LAYOUTS[volume.layout_of(segment)].redundant and not segment.in_doubt
     ]
     for volume_id, index in segments:
@@ -59,19 +65,19 @@ def leg_to_drop(context: PlanningContext, volume: Volume, segment: Segment) -> E
     hosts and drives, then the newest. Returns None for layouts in which only the manager drops legs
     (copy_changes.py).
     """
-    if len(segment.legs) <= volume.copies:
+    if len(segment.legs) <= volume.copies_of(segment):
         return None
     if not LAYOUTS[volume.layout_of(segment)].drops_legs or segment.in_doubt:
         return None
     in_sync = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC]
-    if len(in_sync) <= volume.copies:
+    if len(in_sync) <= volume.copies_of(segment):
         return None
     statuses = leg_statuses(context, volume)
     at_work = {e for e, status in statuses.items() if status.condition is LegCondition.ACTIVE}
     leaving = worst_leg(context, in_sync)
     rest = {leg.extent for leg in in_sync} - {leaving.extent}
     proven = rest & at_work & recorded_legs(context, segment)
-    return leaving.extent if len(proven) >= volume.copies else None
+    return leaving.extent if len(proven) >= volume.copies_of(segment) else None
 
 
 def worst_leg(context: PlanningContext, legs: list[Leg]) -> Leg:
@@ -127,7 +133,7 @@ def volumes_without_space(context: PlanningContext, disk: Disk) -> list[Volume]:
         volume
         for volume, segment, leg in legs_on(context, disk)
         if LAYOUTS[volume.layout_of(segment)].redundant
-        and len(segment.legs) <= volume.copies
+        and len(segment.legs) <= volume.copies_of(segment)
         and place_elsewhere(context, volume, segment, leg.extent, spaces) is None
     ]
 
@@ -143,11 +149,11 @@ def _remove_surplus_legs(context: PlanningContext, volume: Volume, index: int) -
     """Removes legs outside the in-sync set when enough others are in it on healthy disks, unless
     the leg is being rebuilt to separate the copies.
     """
-    segment = volume.segments[index]
-    if len(segment.legs) <= volume.copies:
+    segment = volume.segment(index)
+    if len(segment.legs) <= volume.copies_of(segment):
         return
     sound = [extent for extent in segment.in_sync() if not needs_migration(context, extent)]
-    if len(sound) < volume.copies:
+    if len(sound) < volume.copies_of(segment):
         return
     for leg in segment.legs:
         if leg.state in (LegState.IN_SYNC, LegState.JOINING):
@@ -178,21 +184,25 @@ def _is_farther_apart(there: list[Location], more: Location) -> bool:
 def _can_start_move(context: PlanningContext, volume_id: VolumeId, index: int) -> bool:
     """Returns whether a leg of the segment should move and no other change is in progress."""
     volume = context.records.volumes[volume_id]
-    segment = volume.segments[index]
-    if not is_attached(volume) or not segment.initialised or len(segment.legs) > volume.copies:
+    segment = volume.segment(index)
+    if (
+        not is_attached(volume)
+        or not segment.initialised
+        or len(segment.legs) > volume.copies_of(segment)
+    ):
         return False
     if any(needs_migration(context, extent) for extent in segment.in_sync()):
         return all(_is_idle(context, leg) for leg in segment.legs)
     if volume.user_attachment() is None:  # it is attached for a repair only
         return False
-    if segment.layout is not None or segment.change is not None:  # the layout change moves all legs
-        return False
+    if segment.change is not None or (segment.layout and not is_journal(segment.index)):
+        return False  # the layout change moves all legs
     return shares_hardware(context, volume, segment) and _all_legs_active(context, volume, segment)
 
 
 def shares_hardware(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
     """Returns whether legs of the segment share a host or a drive."""
-    if not LAYOUTS[volume.layout].redundant:
+    if not LAYOUTS[volume.layout_of(segment)].redundant:
         return False
     there = context.locations(leg.extent for leg in segment.legs)
     return min(separation(there)) < len(there)
@@ -203,7 +213,7 @@ def _all_legs_active(context: PlanningContext, volume: Volume, segment: Segment)
     statuses = leg_statuses(context, volume)
     at_work = {e for e, status in statuses.items() if status.condition is LegCondition.ACTIVE}
     in_sync = segment.in_sync()
-    return len(in_sync) >= volume.copies and all(
+    return len(in_sync) >= volume.copies_of(segment) and all(
         extent in at_work and reachable(context, extent) for extent in in_sync
     )
 
@@ -216,7 +226,7 @@ def _start_move(
 ) -> None:
     """Adds a leg that will replace the first one on a failing disk, or one that shares a host. A
     disk takes part in no more moves at a time than it may serve rebuilds."""
-    segment = volume.segments[index]
+    segment = volume.segment(index)
     failing = [extent for extent in segment.in_sync() if needs_migration(context, extent)]
     leaving = failing[0] if failing else segment.in_sync()[-1]
     disk = context.records.disk_of(leaving)
@@ -246,7 +256,7 @@ def _start_move(
     legs = (*segment.legs, more)
     context.put_segment(volume, msgspec.structs.replace(segment, legs=legs))
     start_rebuild(context, volume, segment, extent.id)
-    message = f"volume {volume.name}, segment {segment.index}: {text}"
+    message = f"volume {volume.name}, {segment_name(volume, segment)}: {text}"
     context.event(Severity.INFO, "leg-moving", volume.id, message)
 
 
@@ -260,8 +270,8 @@ def _moves_per_disk(context: PlanningContext) -> Counter[DiskId]:
     """Returns the number of segments on each disk that have an additional leg."""
     moves: Counter[DiskId] = Counter()
     for volume in context.volumes():
-        for segment in volume.segments:
-            if len(segment.legs) > volume.copies:
+        for segment in required_segments(volume):
+            if len(segment.legs) > volume.copies_of(segment):
                 moves.update(disks_of(context, segment.in_sync()))
     return moves
 

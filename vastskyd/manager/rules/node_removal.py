@@ -13,7 +13,7 @@ from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.disk_retirement import CURRENT, host_hint, remove_disk, volumes_only_on
 from vastskyd.manager.rules.migration import legs_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
-from vastskyd.manager.state.leg_status import suspect_legs
+from vastskyd.manager.state.leg_status import required_segments, suspect_legs
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, Disk, LegState, Node, Severity, Volume
 from vastskyd.model.errors import ConflictError
@@ -115,11 +115,13 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
 
 
 def _only_trusted_on(context: PlanningContext, disk: Disk) -> Iterator[str]:
-    """Yields the volumes whose in-sync legs on other hosts are all suspect."""
+    """Yields the volumes whose in-sync legs on other hosts are all suspect, or that have a journal
+    only on this host."""
     for volume, segment, leg in legs_on(context, disk):
         suspect = suspect_legs(context, volume, segment) if segment.initialised else {}
         others = {each for each in segment.in_sync() if context.node_of(each) != disk.node}
-        if leg.state is LegState.IN_SYNC and suspect and others <= suspect.keys():
+        is_needed = leg.state is LegState.IN_SYNC and segment in required_segments(volume)
+        if is_needed and others <= suspect.keys():
             yield volume.name
 
 

@@ -7,10 +7,12 @@ from collections.abc import Iterable
 import msgspec
 
 from vastskyd.manager.state.cluster_state import ClusterState
-from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.leg_status import is_readable
 from vastskyd.manager.state.sector_sizes import place_replacement
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     HEAD_HAS_VOLUME,
     DiskState,
@@ -23,12 +25,13 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.errors import ConflictError, DeviceError
 from vastskyd.model.ids import DiskId, ExtentId, NodeId
-from vastskyd.model.segment_layout import guarded_length
+from vastskyd.model.segment_layout import leg_data_length
 from vastskyd.model.state.quorum import (
     can_recover_without,
     legs_entering,
     legs_leaving,
     recovery_set,
+    spare_legs,
     unfillable_legs,
 )
 from vastskyd.model.state.reported_state import (
@@ -74,7 +77,9 @@ def _follow_volume(
         )
         answering = answering_legs(context, reported) if changes else ()
         if not can_recover_without(segment, changes, answering):
-            continue
+            if segment.parity is None:
+                continue
+            changes = {}  # writes may be waiting for a rebuilt leg to enter the set
         if not changes and current:  # an outdated report can only remove legs
             changes = _allowed_by_disks(context, segment, legs_entering(segment, reported))
             changes |= _legs_to_fail(context, segment, reported)
@@ -147,7 +152,7 @@ def _report_changes(
     for extent, state in changes.items():
         disk = context.records.disk_of(extent)
         where = extent if disk is None else disk_name(disk)
-        what = f"volume {volume.name}, segment {segment.index}: the leg on {where}"
+        what = f"volume {volume.name}, {segment_name(volume, segment)}: the leg on {where}"
         if state is LegState.IN_SYNC:
             context.event(Severity.INFO, "leg-in-sync", volume.id, f"{what} is in sync")
             for job in rebuild_jobs(context, volume, extent):
@@ -183,10 +188,15 @@ def start_rebuild(
         JobKind.REBUILD,
         volume.id,
         volume.name,
-        total_bytes=guarded_length(segment.length_bytes),
+        total_bytes=rebuild_bytes(segment),
         segment=segment.index,
         extent=extent,
     )
+
+
+def rebuild_bytes(segment: Segment) -> int:
+    """Returns how much a full rebuild writes to one leg."""
+    return leg_data_length(segment.length_bytes, segment.parity.data_legs if segment.parity else 1)
 
 
 def _written_note(written_bytes: int) -> str:
@@ -215,7 +225,7 @@ def is_condemned(
 def replace_lost_legs(context: PlanningContext) -> None:
     """Replaces lost legs by new extents, first in segments with the fewest legs in sync."""
     lost = [
-        (len(segment.in_sync()), volume.id, segment.index, leg.extent)
+        (_urgency(segment), volume.id, segment.index, leg.extent)
         for volume, segment, leg in context.legs()
         if is_lost(context, volume, segment, leg)
     ]
@@ -225,6 +235,11 @@ def replace_lost_legs(context: PlanningContext) -> None:
             continue
         volume = context.records.volumes[volume_id]
         _replace(context, volume, volume.segment(index), extent, rebuilds)
+
+
+def _urgency(segment: Segment) -> tuple[int, bool]:
+    """Sorts segments with less redundancy first, and among them journals, which are small."""
+    return spare_legs(segment, len(segment.in_sync())), not is_journal(segment.index)
 
 
 def rebuilds_by_disk(context: PlanningContext) -> Counter[DiskId]:
@@ -244,6 +259,8 @@ def is_lost(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg
     """
     if segment.in_doubt:  # no leg is replaced before the head has assembled the array
         return False
+    if segment.parity is not None and segment.initialised and not is_readable(context, segment):
+        return False  # nothing can be rebuilt, and the leg's contents may yet be needed
     if leg.state is LegState.FAILED:
         return True
     # A leg must first leave the in-sync set through the head's report, since the head may still
@@ -306,7 +323,8 @@ def remove_leg(context: PlanningContext, volume: Volume, index: int, extent: Ext
     context.put_segment(volume, msgspec.structs.replace(segment, legs=rest))
     for job in rebuild_jobs(context, volume, extent):
         context.fail_job(job, ConflictError("the leg is no longer needed"))
-    message = f"volume {volume.name}, segment {segment.index}: the leg on {where} is no longer used"
+    name = segment_name(volume, segment)
+    message = f"volume {volume.name}, {name}: the leg on {where} is no longer used"
     context.event(Severity.INFO, "leg-moved", volume.id, message)
 
 
@@ -336,9 +354,8 @@ def _replace(
     if segment.initialised and volume.attachment is not None:
         start_rebuild(context, volume, segment, extent.id)
     disk = context.records.disks[placed.disk]
-    message = (
-        f"volume {volume.name}, segment {segment.index}: a lost leg is rebuilt on {disk_name(disk)}"
-    )
+    name = segment_name(volume, segment)
+    message = f"volume {volume.name}, {name}: a lost leg is rebuilt on {disk_name(disk)}"
     context.event(Severity.INFO, "leg-replaced", volume.id, message)
 
 
@@ -364,10 +381,10 @@ def admitted_rebuilds(context: PlanningContext) -> Rebuilds:
     }
     left_to_do = Counter(disk for _, _, _, disks in waiting.values() for disk in disks)
 
-    def order(extent: ExtentId) -> tuple[bool, int, list[int], ExtentId]:
+    def order(extent: ExtentId) -> tuple[bool, tuple[int, bool], list[int], ExtentId]:
         volume, segment, leg, disks = waiting[extent]
         is_new = not _recovering(context, volume, segment, leg)
-        return is_new, len(segment.in_sync()), sorted(-left_to_do[disk] for disk in disks), extent
+        return is_new, _urgency(segment), sorted(-left_to_do[disk] for disk in disks), extent
 
     load: dict[DiskId, int] = {}
     admitted = []

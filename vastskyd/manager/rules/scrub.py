@@ -38,6 +38,8 @@ WAIT_MAX_S = 3600.0
 TRIES_MAX = 3
 # The shortest time between a scrub that failed or skipped a segment, and the next.
 AGAIN_S = 86_400.0
+# The same, while the parity of a segment that has lost its journal is not rewritten.
+REWRITE_AGAIN_S = 600.0
 
 _DISKS_BUSY = "its disks are busy with rebuilds or other scrubs"
 _ADVICE = (
@@ -49,10 +51,29 @@ _ADVICE = (
 # --- starting scrubs ---------------------------------------------------------------------
 
 
-def begin_scrub(context: PlanningContext, volume: Volume, attachment: Attachment) -> Job:
+def begin_scrub(
+    context: PlanningContext,
+    volume: Volume,
+    attachment: Attachment,
+    *,
+    rewrite_parity: bool = False,
+) -> Job:
     job = context.start_job(JobKind.SCRUB, volume.id, volume.name, total_bytes=_length(volume))
-    _order_scrub(context, volume, Scrub(job=job.id, epoch=attachment.epoch))
+    scrub = Scrub(job=job.id, epoch=attachment.epoch, rewrite_parity=rewrite_parity)
+    _order_scrub(context, volume, scrub)
     return job
+
+
+def awaits_rewrite(segment: Segment) -> bool:
+    """Returns whether interrupted writes may have left rows whose parity is wrong."""
+    return segment.journal_lost and segment.parity is not None
+
+
+def rewrites_parity(scrub: Scrub, segment: Segment) -> bool:
+    """Returns whether the scrub recomputes this segment's parity now. That makes wrong data look
+    right, so it needs a user's request or a known cause."""
+    is_wanted = scrub.rewrite_parity or segment.journal_lost
+    return is_wanted and segment.parity is not None and segment.index == scrub.segment
 
 
 def _order_scrub(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
@@ -82,10 +103,14 @@ def is_scrub_due(context: PlanningContext, volume: Volume) -> bool:
 
 
 def _is_due(context: PlanningContext, volume: Volume) -> bool:
+    last = volume.scrubbed
+    if volume.journals and any(map(awaits_rewrite, volume.segments)):
+        skipped_s = last.ended_s if last is not None and last.skipped else 0.0
+        tried_s = max(volume.scrub_failed_s, skipped_s)
+        return not tried_s or context.wall_s >= tried_s + REWRITE_AGAIN_S
     interval_s = context.policy.scrub_interval_s
     if not interval_s:
         return False
-    last = volume.scrubbed
     last_s = volume.created_s if last is None else last.ended_s
     if last is not None and last.skipped:
         interval_s = min(interval_s, AGAIN_S)
@@ -146,7 +171,7 @@ def _obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
     if not context.node_status[attachment.head].online:
         return f"its head {attachment.head} is unreachable"
     segment = volume.segments[scrub.segment]
-    if len(segment.legs) > volume.copies:
+    if len(segment.legs) > volume.copies_of(segment):
         return f"a leg of segment {segment.index} is being moved"
     if segment.change is not None:
         return f"the layout of segment {segment.index} is being changed"
@@ -214,6 +239,37 @@ def _follow(
 
 def _record(context: PlanningContext, volume: Volume, scrub: Scrub, status: ScrubStatus) -> None:
     segment = volume.segments[scrub.segment]
+    report = _report_copies if segment.parity is None else _report_parity
+    report(context, volume, segment, status)
+    known = msgspec.structs.replace(
+        segment, undecided_bytes=status.undecided_bytes, journal_lost=False
+    )
+    volume = context.put_segment(volume, known)
+    found = msgspec.structs.replace(
+        scrub,
+        checked_bytes=scrub.checked_bytes + segment.length_bytes,
+        repaired_bytes=scrub.repaired_bytes + status.repaired_bytes,
+        undecided_bytes=scrub.undecided_bytes + status.undecided_bytes,
+    )
+    _next_segment(context, volume, msgspec.structs.replace(found, waits_since_s=0.0))
+
+
+def _report_parity(
+    context: PlanningContext, volume: Volume, segment: Segment, status: ScrubStatus
+) -> None:
+    """md counts the mismatched rows, but does not tell which leg is wrong."""
+    where = f"volume {volume.name}, segment {segment.index}"
+    if status.repaired_bytes:
+        message = f"{where}: {_rewritten(status.repaired_bytes)}"
+        context.event(Severity.WARNING, "scrub-repaired", volume.id, message)
+    if status.undecided_bytes:
+        message = f"{where}: {_mismatched(volume, status.undecided_bytes)}"
+        context.event(Severity.ERROR, "scrub-undecided", volume.id, message)
+
+
+def _report_copies(
+    context: PlanningContext, volume: Volume, segment: Segment, status: ScrubStatus
+) -> None:
     where = f"volume {volume.name}, segment {segment.index}"
     if status.repaired_bytes:
         disks = [context.records.disk_of(extent) for extent in status.wrong]
@@ -227,15 +283,6 @@ def _record(context: PlanningContext, volume: Volume, scrub: Scrub, status: Scru
             f" {before + status.first_undecided_bytes} of the volume: {_ADVICE}"
         )
         context.event(Severity.ERROR, "scrub-undecided", volume.id, message)
-    known = msgspec.structs.replace(segment, undecided_bytes=status.undecided_bytes)
-    volume = context.put_segment(volume, known)
-    found = msgspec.structs.replace(
-        scrub,
-        checked_bytes=scrub.checked_bytes + segment.length_bytes,
-        repaired_bytes=scrub.repaired_bytes + status.repaired_bytes,
-        undecided_bytes=scrub.undecided_bytes + status.undecided_bytes,
-    )
-    _next_segment(context, volume, msgspec.structs.replace(found, waits_since_s=0.0))
 
 
 def _try_again(context: PlanningContext, volume: Volume, scrub: Scrub, error: VastskyError) -> None:
@@ -282,7 +329,7 @@ def _next_segment(context: PlanningContext, volume: Volume, scrub: Scrub) -> Non
 
 
 def _finish(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
-    text = _conclusion(scrub)
+    text = _conclusion(volume, scrub)
     result = ScrubResult(
         ended_s=context.wall_s,
         checked_bytes=scrub.checked_bytes,
@@ -317,11 +364,14 @@ def _abort(context: PlanningContext, volume: Volume, scrub: Scrub, error: Vastsk
 # --- messages ----------------------------------------------------------------------------
 
 
-def _conclusion(scrub: Scrub) -> str:
+def _conclusion(volume: Volume, scrub: Scrub) -> str:
+    has_parity = any(segment.parity for segment in volume.segments)
     parts = []
     if scrub.repaired_bytes:
-        parts.append(_repaired(scrub.repaired_bytes))
-    if scrub.undecided_bytes:
+        parts.append((_rewritten if has_parity else _repaired)(scrub.repaired_bytes))
+    if scrub.undecided_bytes and has_parity:
+        parts.append(_mismatched(volume, scrub.undecided_bytes))
+    elif scrub.undecided_bytes:
         parts.append(f"{_undecided(scrub.undecided_bytes)}: {_ADVICE}")
     if not parts and scrub.checked_bytes:
         parts.append(f"no difference in {format_size(scrub.checked_bytes)}")
@@ -339,9 +389,28 @@ def _undecided(size_bytes: int) -> str:
     return f"{format_size(size_bytes)} differ with no majority to repair from"
 
 
+def _rewritten(size_bytes: int) -> str:
+    return f"the parity of {format_size(size_bytes)} did not match and was recomputed from the data"
+
+
+def _mismatched(volume: Volume, size_bytes: int) -> str:
+    return (
+        f"the parity of {format_size(size_bytes)} does not match the data: verify the data with a"
+        " file system check or application checksums, restore what is wrong, and then run"
+        f" `vastskyctl volume scrub {volume.name} --rewrite-parity`"
+    )
+
+
 def undecided(volume: Volume) -> str:
     """Describes differences that scrubs found and could not repair; empty if there are none."""
     size_bytes = sum(segment.undecided_bytes for segment in volume.segments)
+    if any(map(awaits_rewrite, volume.segments)):
+        return (
+            "a journal was lost, so some parity may be wrong; it is recomputed when the volume is"
+            " attached and all legs are in sync"
+        )
+    if any(segment.parity and segment.undecided_bytes for segment in volume.segments):
+        return _mismatched(volume, size_bytes)
     return f"of its copies, {_undecided(size_bytes)}: {_ADVICE}" if size_bytes else ""
 
 

@@ -8,16 +8,19 @@ import msgspec
 from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.managers import managers_of
 from vastskyd.manager.rules.migration import volumes_without_space
+from vastskyd.manager.rules.redundancy import rebuild_bytes
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import reachable
+from vastskyd.manager.state.leg_status import leg_statuses, reachable, reachable_spare_legs
 from vastskyd.manager.state.waiting import waiting_for_disks
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.records import Leg, LegState, Node, Segment, Volume
-from vastskyd.model.ids import NodeId, VolumeId
-from vastskyd.model.state.quorum import write_quorum
+from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.state.quorum import spare_legs, write_quorum
+from vastskyd.model.state.reported_state import LegCondition
 from vastskyd.model.times import format_duration
+from vastskyd.model.units import format_size
 
 _COMPLETE = (LegState.IN_SYNC, LegState.JOINING)
 _NAMES_MAX = 10
@@ -56,7 +59,7 @@ def _awaits_copy(context: PlanningContext, node: Node, volume: Volume, segment: 
     """Returns whether the segment lacks a copy that the volume's other segments have elsewhere, as
     after its pool grew while a host was unavailable. Maintenance waits for that copy."""
     hosts = (context.node_of(leg.extent) for each in volume.segments for leg in each.legs)
-    return len(segment.legs) < volume.copies and any(host != node.id for host in hosts)
+    return len(segment.legs) < volume.copies_of(segment) and any(host != node.id for host in hosts)
 
 
 def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
@@ -118,8 +121,12 @@ def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> 
     exposed = [
         (volume.name, segment)
         for volume, segment, _ in _needed_legs(context, node)
-        if volume.name not in moving and not _has_other_copy(context, node, segment, released)
+        if volume.name not in moving
+        and not _has_other_copy(context, node, volume, segment, released)
     ]
+    if rebuilt := {v.name for v, s, _ in _needed_legs(context, node) if _is_rebuilding(context, s)}:
+        yield f"waiting for the rebuild of {_names(rebuilt)} to end"
+        exposed = [each for each in exposed if each[0] not in rebuilt]
     if not exposed:
         return
     names = _names({name for name, _ in exposed})
@@ -132,14 +139,37 @@ def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> 
 
 
 def _has_other_copy(
-    context: PlanningContext, node: Node, segment: Segment, released: set[NodeId]
+    context: PlanningContext, node: Node, volume: Volume, segment: Segment, released: set[NodeId]
 ) -> bool:
-    """Returns whether the segment has another complete copy, and no copy on a released host."""
+    """Returns whether other hosts have all of the segment's data, and no released host has a leg."""
     hosts = {leg.extent: context.node_of(leg.extent) for leg in segment.legs}
     if not released.isdisjoint(hosts.values()):
         return False
-    complete = (extent for extent in segment.in_sync() if hosts[extent] != node.id)
-    return any(reachable(context, extent) for extent in complete)
+    complete = (each for each in _complete_legs(context, volume, segment) if hosts[each] != node.id)
+    return spare_legs(segment, sum(reachable(context, extent) for extent in complete)) >= 0
+
+
+def _complete_legs(
+    context: PlanningContext, volume: Volume, segment: Segment
+) -> Iterable[ExtentId]:
+    """Returns the in-sync legs. A head drops a leg with parity before the manager knows, so those
+    count only if the head uses them, or has detached the volume cleanly."""
+    if segment.parity is None or not segment.initialised:
+        return segment.in_sync()
+    if volume.attachment is None:
+        return () if volume.unclean else segment.in_sync()
+    statuses = leg_statuses(context, volume).values()
+    used = {
+        each.extent for each in statuses if each.condition is LegCondition.ACTIVE and not each.away
+    }
+    return used.intersection(segment.in_sync())
+
+
+def _is_rebuilding(context: PlanningContext, segment: Segment) -> bool:
+    """Returns whether a leg with parity is being rebuilt, or is about to be. That takes long, so
+    hosts that reboot in turn would use up the redundancy of raid6."""
+    stale = segment.in_state(LegState.BEHIND, LegState.REBUILDING, LegState.JOINING)
+    return segment.parity is not None and any(reachable(context, extent) for extent in stale)
 
 
 def _other_released(context: PlanningContext, node: Node) -> set[NodeId]:
@@ -180,6 +210,7 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
         yield f"Still attached there: {', '.join(attached)}"
     if lost := _unavailable_without(context, node):
         yield f"While it is off, {_names(lost)} {'is' if len(lost) == 1 else 'are'} unavailable"
+    yield from _rebuild_cost(context, node)
     cluster = context.records.the_cluster()
     if not cluster.managers and cluster.manager == node.id:
         cause = "It is the only manager"
@@ -192,11 +223,31 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     yield f"{cause}: while it is off, cluster commands and failovers do not work{writes}"
 
 
+def _rebuild_cost(context: PlanningContext, node: Node) -> Iterator[str]:
+    """Describes the rebuilds after the node's return. An array with a journal has no bitmap."""
+    legs = [
+        (volume, segment, segment.parity)
+        for volume, segment, leg in legs_of(context, node)
+        if segment.parity is not None and leg in segment.legs and volume.user_attachment()
+    ]
+    if not legs:
+        return
+    written_bytes = sum(rebuild_bytes(segment) for _, segment, _ in legs)
+    read_bytes = sum(rebuild_bytes(segment) * parity.data_legs for _, segment, parity in legs)
+    cost = (
+        f"When it returns, its legs of {_names({volume.name for volume, _, _ in legs})} are rebuilt"
+        f" in full, which reads {format_size(read_bytes)} and writes {format_size(written_bytes)}"
+    )
+    bare = {volume.name for volume, s, _ in legs if reachable_spare_legs(context, s) <= 1}
+    has = "has" if len(bare) == 1 else "have"
+    yield cost + (f"; until then {_names(bare)} {has} no redundancy" if bare else "")
+
+
 def _unavailable_without(context: PlanningContext, node: Node) -> set[str]:
     return {
         volume.name
         for volume, segment, _ in _needed_legs(context, node)
-        if not _has_other_copy(context, node, segment, set())
+        if not _has_other_copy(context, node, volume, segment, set())
     }
 
 
@@ -209,7 +260,10 @@ def _blocked_without(context: PlanningContext, node: Node) -> set[str]:
         if attachment is None or attachment.head == node.id or leg.state not in _COMPLETE:
             continue
         left = sum(context.node_of(extent) != node.id for extent in in_sync)
-        if left < write_quorum(len(in_sync)) or not LAYOUTS[volume.layout_of(segment)].drops_legs:
+        if (
+            left < write_quorum(len(in_sync), segment.parity)
+            or not LAYOUTS[volume.layout_of(segment)].drops_legs
+        ):
             blocked.add(volume.name)
     return blocked
 

@@ -389,6 +389,15 @@ def disk_name(disk: Disk) -> str:
     return f"{disk.node}:{disk.path}"
 
 
+def segment_name(volume: Volume, segment: Segment) -> str:
+    """Returns what messages call the segment. Users do not know the index of a journal."""
+    for each in volume.all_segments() if is_journal(segment.index) else ():
+        arrays = (each.parity, None if each.change is None else each.change.parity)
+        if any(parity is not None and parity.journal == segment.index for parity in arrays):
+            return f"the journal of segment {each.index}"
+    return f"segment {segment.index}"
+
+
 def names_of(context: PlanningContext, disk: Disk) -> set[str]:
     """Returns the disk's id, and NODE:PATH for each of its paths."""
     status = context.node_status[disk.node].disks.get(disk.id)

@@ -4,7 +4,17 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import SERVING, Attachment, Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.state.quorum import spare_legs
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, VolumeStatus
+
+
+def required_segments(volume: Volume) -> tuple[Segment, ...]:
+    """Returns the segments without which the volume cannot be used: the data segments and the
+    journals of their arrays, but not the journal of a layout change's second set."""
+    if not volume.journals:
+        return volume.segments
+    used = {each.parity.journal for each in volume.segments if each.parity is not None}
+    return (*volume.segments, *(each for each in volume.journals if each.index in used))
 
 
 def leg_statuses(context: PlanningContext, volume: Volume) -> dict[ExtentId, LegStatus]:
@@ -37,6 +47,15 @@ def reachable(context: PlanningContext, extent: ExtentId) -> bool:
     return disk is not None and disk.state in SERVING and context.node_status[disk.node].online
 
 
+def reachable_spare_legs(context: PlanningContext, segment: Segment) -> int:
+    """Returns how many more reachable in-sync legs the segment has than its data needs."""
+    return spare_legs(segment, sum(reachable(context, extent) for extent in segment.in_sync()))
+
+
+def is_readable(context: PlanningContext, segment: Segment) -> bool:
+    return reachable_spare_legs(context, segment) >= 0
+
+
 def recorded_legs(context: PlanningContext, segment: Segment) -> set[ExtentId]:
     """Returns the legs whose disks have stored the segment's current revision.
 
@@ -57,7 +76,7 @@ def lacks_legs(context: PlanningContext, volume: Volume) -> bool:
     status = volume_status(context, volume)
     waiting = set() if status is None else {s.index for s in status.segments if not s.created}
     legs = (
-        extent for s in volume.active_segments() if s.index in waiting for extent in s.in_sync()
+        extent for s in required_segments(volume) if s.index in waiting for extent in s.in_sync()
     )
     return not all(reachable(context, extent) for extent in legs)
 
@@ -68,12 +87,17 @@ def has_rebooted(context: PlanningContext, attachment: Attachment) -> bool:
     return report is not None and attachment.boot_id not in ("", report.boot_id)
 
 
+def may_have_suspects(volume: Volume, segment: Segment) -> bool:
+    """Returns whether a head can drop a leg without a trace on a recovery quorum."""
+    return LAYOUTS[volume.layout_of(segment)].drops_legs and segment.parity is None
+
+
 def suspect_legs(
     context: PlanningContext, volume: Volume, segment: Segment
 ) -> dict[ExtentId, NodeId]:
     """Returns the in-sync legs that a head may have dropped unnoticed, with their hosts
     (quorum.has_all_writes)."""
-    if not volume.unclean_heads or not LAYOUTS[volume.layout_of(segment)].drops_legs:
+    if not volume.unclean_heads or not may_have_suspects(volume, segment):
         return {}
     nodes = {extent: context.node_of(extent) for extent in segment.in_sync()}
     return {extent: node for extent, node in nodes.items() if node in volume.unclean_heads and node}

@@ -349,6 +349,7 @@ class Segment(SparseRecord):
         "map_bytes": 1,
         "parity": 2,
         "copies": 2,
+        "journal_lost": 2,
     }
 
     index: int
@@ -373,6 +374,8 @@ class Segment(SparseRecord):
     copies: int = 0
     """The number of copies of a journal, or of a mirrored segment in a volume with parity; 0 if it
     uses the volume's."""
+    journal_lost: bool = False
+    """A forced attach discarded the journal, and no scrub has rewritten the parity since."""
 
     def all_legs(self) -> tuple[Leg, ...]:
         """Returns the legs, including the second set during a layout change."""
@@ -430,6 +433,8 @@ class Attachment(SparseRecord):
 class Scrub(SparseRecord):
     """A running scrub. Its results cover the segments before `segment`."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2}
+
     job: JobId
     epoch: int
     """The attachment in which it runs."""
@@ -447,6 +452,7 @@ class Scrub(SparseRecord):
     skipped_why: str = ""
     skipped_code: str = ""
     skipped_hint: str = ""
+    rewrite_parity: bool = False
 
 
 class ScrubResult(Record):

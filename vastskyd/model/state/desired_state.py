@@ -260,6 +260,7 @@ class SegmentSpec(SparseRecord):
         "map_bytes": 1,
         "parity": 2,
         "copies": 2,
+        "rewrite_parity": 2,
     }
 
     index: int
@@ -282,6 +283,8 @@ class SegmentSpec(SparseRecord):
     parity: Parity | None = None
     copies: int = 0
     """The segment's own number of copies; 0 if it uses the volume's."""
+    rewrite_parity: bool = False
+    """With `scrub`: recompute the parity of mismatched rows from their data."""
 
     def all_legs(self) -> tuple[LegSpec, ...]:
         return self.legs if self.change is None else (*self.legs, *self.change.legs)

@@ -7,7 +7,8 @@ common, so recovery finds every acknowledged write.
 
 With parity, both quorums are the number of data legs, whatever the size of S, and a joining leg
 does not count. Data legs outnumber parity legs, so any two quorums still have a leg in common. md
-then notices if a leg of the recovery quorum is stale, and the head waits for another.
+then notices if a leg of the recovery quorum is stale, and the head waits for another. This holds
+for any of the segment's legs, so an outdated or doubtful S can delay recovery but not falsify it.
 """
 
 from collections.abc import Collection, Iterable
@@ -27,13 +28,21 @@ def write_quorum(legs: int, parity: Parity | None = None) -> int:
     return parity.data_legs if parity else legs // 2 + 1
 
 
-def recovery_quorum(legs: int, parity: Parity | None = None) -> int:
+def recovery_quorum(legs: int, parity: Parity | None = None, *, in_doubt: bool = False) -> int:
     """Returns how many of the legs are needed to find every acknowledged write.
 
     >>> [recovery_quorum(n) for n in (1, 2, 3, 4, 5)]
     [1, 1, 2, 2, 3]
     """
-    return parity.data_legs if parity else legs - write_quorum(legs) + 1
+    if parity is not None:
+        return parity.data_legs
+    return legs if in_doubt else legs - write_quorum(legs) + 1
+
+
+def spare_legs(segment: Segment, legs: int) -> int:
+    """Returns how many of this many complete legs may be lost without losing data. It is negative
+    if they do not hold the segment's data."""
+    return legs - (segment.parity.data_legs if segment.parity else 1)
 
 
 def has_all_writes(
@@ -74,6 +83,14 @@ def recovery_set(segment: Segment) -> tuple[ExtentId, ...]:
     if segment.in_doubt:
         return segment.in_state(LegState.IN_SYNC, LegState.JOINING)
     return segment.in_sync()
+
+
+def recovery_candidates(segment: Segment) -> tuple[ExtentId, ...]:
+    """Returns the legs that count towards a recovery quorum. With parity these include legs outside
+    S: one may have been rebuilt completely, and only md can tell."""
+    if segment.parity is None:
+        return recovery_set(segment)
+    return tuple(leg.extent for leg in segment.legs if leg.state is not LegState.FAILED)
 
 
 def may_acknowledge(
