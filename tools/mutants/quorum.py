@@ -172,8 +172,8 @@ MUTANTS = (
         "the recovery quorum is one leg short",
         _QUORUM,
         (
-            "return legs - write_quorum(legs) + 1",
-            "return max(1, legs - write_quorum(legs))",
+            "else legs - write_quorum(legs) + 1",
+            "else max(1, legs - write_quorum(legs))",
         ),
         f"{_RULE}::test_write_and_recovery_quorums_intersect",
         f"{_RULE}::test_event_orders_from_every_set",
@@ -355,7 +355,10 @@ MUTANTS = (
         "quorum-attach-with-one",
         "a volume is attached with fewer legs than the recovery quorum, unasked",
         "vastskyd/manager/rules/attachment_states.py",
-        ("need = committed if segment.in_doubt else recovery_quorum(committed)", "need = 1"),
+        (
+            "need = recovery_quorum(committed, segment.parity, in_doubt=segment.in_doubt)",
+            "need = 1",
+        ),
         f"{_MOVING}::test_a_move_waits_until_a_recovery_quorum_is_fenced",
     ),
     mutant(
@@ -374,8 +377,8 @@ MUTANTS = (
         "the set shrinks to a copy whose host has not answered since",
         _QUORUM,
         (
-            "return sum(extent in answering for extent in left) >= recovery_quorum(len(left))",
-            "return True",
+            "return sum(extent in answering for extent in left) >=",
+            "return len(left) >=",
         ),
         f"{_LAST}::test_remaining_legs_must_have_just_answered",
         "tests/sim/test_last_copy.py::test_writes_continue_on_the_host_that_only_paused",

@@ -16,6 +16,7 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Encryption, Severity
 from vastskyd.model.errors import ConflictError, DeviceError, NoSpaceError, VastskyError
 from vastskyd.model.ids import DiskId, NodeId
@@ -274,7 +275,7 @@ class RecoveryMode:
 def _volumes(records: Transaction) -> tuple[answers.RecoveredVolume, ...]:
     views = []
     for volume in sorted(records.volumes.values(), key=lambda volume: volume.name):
-        legs = [leg.extent for segment in volume.segments for leg in segment.legs]
+        legs = [leg.extent for segment in volume.active_segments() for leg in segment.legs]
         disks = [records.disk_of(extent) for extent in legs]
         seen = sum(disk is not None and disk.size_bytes > 0 for disk in disks)
         views.append(
@@ -285,6 +286,7 @@ def _volumes(records: Transaction) -> tuple[answers.RecoveredVolume, ...]:
                 head=on.head if (on := volume.user_attachment()) is not None else "",
                 legs=len(legs),
                 legs_seen=seen,
+                parity_legs=LAYOUTS[volume.layout].parity_legs,
             )
         )
     return tuple(views)

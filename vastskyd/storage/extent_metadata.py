@@ -50,7 +50,7 @@ def with_extents(description: DiskDescription, extents: Iterable[ExtentRecord]) 
     features = set(description.required_features) - {MIRROR_FEATURE, PARITY_FEATURE, POOL_FEATURE}
     if any(record.layout is Layout.MIRROR for record in ordered):
         features.add(MIRROR_FEATURE)
-    if any(record.parity or record.segment_copies for record in ordered):
+    if any(record.volume_layout or record.segment_copies for record in ordered):
         features.add(PARITY_FEATURE)
     if any(record.map_bytes for record in ordered):
         features.add(POOL_FEATURE)

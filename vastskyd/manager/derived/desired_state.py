@@ -154,6 +154,7 @@ def _recovery_metadata(
     encryption = context.records.the_cluster().encryption
     if volume is None or segment is None or leg is None:
         return RecoveryMetadata(encryption=encryption, deleted=deleted)
+    has_parity = volume.journals or LAYOUTS[volume.layout].parity_legs
     return RecoveryMetadata(
         volume_name=volume.name,
         volume_size_bytes=_size_bytes(volume, segment),
@@ -174,6 +175,7 @@ def _recovery_metadata(
         settings=None if segment.index else settings_of(volume),
         parity=segment.parity,
         segment_copies=segment.copies,
+        volume_layout=volume.layout if has_parity else None,
     )
 
 

@@ -157,10 +157,11 @@ class HostRecords:
         """Adds a disk that was not found, but holds a leg according to other disks."""
         if location.disk in self._transaction.disks:
             return
-        self.put_unseen(location.node, Role.STORAGE)
+        node = location.node or self._inventories.host_of(location.disk)
+        self.put_unseen(node, Role.STORAGE)
         disk = Disk(
             id=location.disk,
-            node=location.node,
+            node=node,
             path=location.disk,
             serial="",
             size_bytes=0,

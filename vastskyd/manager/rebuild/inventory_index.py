@@ -80,6 +80,12 @@ class InventoryIndex(msgspec.Struct, frozen=True):
     def segment(self, volume: VolumeId, index: int) -> tuple[LocatedExtent, ...]:
         return tuple(f for f in self.volumes.get(volume, ()) if f.record.segment == index)
 
+    def host_of(self, disk: DiskId) -> NodeId:
+        """Returns the host of a missing disk. Full disks omit names (disk_metadata_codec.py)."""
+        legs = (leg for found in self.extents.values() for leg in found.record.legs)
+        named = (leg.node for leg in legs if leg.disk == disk and leg.node)
+        return next(named, NodeId(f"host-of-{disk}"))
+
     def exports_of(self, volume: VolumeId) -> list[ExportInventory]:
         extents = {f.record.id for f in self.volumes.get(volume, ())}
         return [export for export in self.exports if export.extent in extents]

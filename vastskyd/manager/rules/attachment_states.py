@@ -237,8 +237,8 @@ def _without_legs(context: PlanningContext, journal: Segment) -> Segment:
 
 
 def _fail_unfenced_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> Volume:
-    """Fails the legs that a forced attach omits, since they may hold newer writes. A leg with parity
-    is kept: md may find that it is needed, and otherwise rebuilds all of it."""
+    """Fails the legs that a forced attach omits, since they may hold newer writes. A leg with
+    parity is kept: md may find that it is needed, and otherwise rebuilds all of it."""
     for segment in required_segments(volume):
         if segment.parity is not None:
             continue

@@ -46,7 +46,7 @@ def migrate_legs(context: PlanningContext) -> None:
         (volume.id, segment.index)
         for volume in context.volumes()
         for segment in required_segments(volume)
-        if LAYOUTS[volume.layout_of(segment)].redundant and not segment.in_doubt
+        if LAYOUTS[volume.layout_of(segment)].mirrored and not segment.in_doubt
     ]
     for volume_id, index in segments:
         _remove_surplus_legs(context, context.records.volumes[volume_id], index)

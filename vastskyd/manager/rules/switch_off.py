@@ -141,7 +141,7 @@ def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> 
 def _has_other_copy(
     context: PlanningContext, node: Node, volume: Volume, segment: Segment, released: set[NodeId]
 ) -> bool:
-    """Returns whether other hosts have all of the segment's data, and no released host has a leg."""
+    """Returns whether other hosts have all of its data, and no released host has a leg."""
     hosts = {leg.extent: context.node_of(leg.extent) for leg in segment.legs}
     if not released.isdisjoint(hosts.values()):
         return False

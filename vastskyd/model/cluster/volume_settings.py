@@ -20,6 +20,7 @@ class VolumeSettings(SparseRecord):
     serving: Serving | None = None
     schedule: SnapshotSchedule | None = None
     store: StoreSettings | None = None
+    auto_legs: bool = False
 
 
 _NONE: Final = VolumeSettings()
@@ -27,13 +28,14 @@ _NONE: Final = VolumeSettings()
 
 def settings_of(volume: Volume) -> VolumeSettings:
     schedule = volume.schedule
-    if not (volume.standby or volume.serving or schedule):
+    if not (volume.standby or volume.serving or schedule or volume.auto_legs):
         return _NONE
     return VolumeSettings(
         standby=volume.standby,
         serving=volume.serving,
         schedule=schedule and msgspec.structs.replace(schedule, failure=""),
         store=volume.store,
+        auto_legs=volume.auto_legs,
     )
 
 

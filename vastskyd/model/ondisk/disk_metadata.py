@@ -95,8 +95,9 @@ def problem(description: DiskDescription) -> str:
         return "two of its extents have the same id"
     if len(description.deleted) > DELETED_MAX:
         return f"it lists {len(description.deleted)} deleted volumes; the maximum is {DELETED_MAX}"
-    if any(len(extent.legs) > LEGS_MAX for extent in description.extents):
-        return f"a segment has more than {LEGS_MAX} legs"
+    for extent in description.extents:
+        if len(extent.legs) > (legs_max := LEGS_MAX if extent.parity is None else PARITY_LEGS_MAX):
+            return f"a segment has more than {legs_max} legs"
     if any(extent.epoch < 0 or extent.segment < 0 for extent in description.extents):
         return "an extent's epoch or segment is negative"
     ranges = [(e.offset_bytes, e.end_bytes, f"extent {e.id}") for e in description.extents]
@@ -132,5 +133,6 @@ AREA_START_BYTES = 4 * MIB
 # This many extents always fit into a slot, whatever their field values.
 EXTENTS_MAX = 800
 # The limits for legs listed per extent, and for deleted volumes remembered per disk.
-LEGS_MAX = 10
+LEGS_MAX = 5
+PARITY_LEGS_MAX = 10
 DELETED_MAX = 128

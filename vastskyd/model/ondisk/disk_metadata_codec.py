@@ -11,6 +11,7 @@ import msgspec
 
 from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, InvalidError
+from vastskyd.model.ids import NodeId
 from vastskyd.model.ondisk.disk_metadata import (
     MIRROR_FEATURE,
     PARITY_FEATURE,
@@ -89,10 +90,23 @@ def _excess_bytes(description: DiskDescription) -> int:
 
 def _fitted(description: DiskDescription) -> DiskDescription:
     """Omits settings before snapshots, because they can be entered again after a rebuild."""
+    description = _with_fewer_hosts(description)
     fitted = _with_fewer_settings(description)
     if _excess_bytes(fitted) <= 0:
         return fitted
     return _with_fewer_settings(_without_snapshots(description))
+
+
+def _with_fewer_hosts(description: DiskDescription) -> DiskDescription:
+    """Omits the host names of parity legs, extent by extent, until the metadata fits. A rebuild
+    needs a name only for a disk that is missing, and usually finds it in another extent."""
+    extents, excess_bytes = list(description.extents), _excess_bytes(description)
+    for index, extent in enumerate(extents):
+        if excess_bytes > 0 and extent.parity is not None:
+            excess_bytes -= sum(len(leg.node) for leg in extent.legs)
+            legs = tuple(msgspec.structs.replace(leg, node=NodeId("")) for leg in extent.legs)
+            extents[index] = msgspec.structs.replace(extent, legs=legs)
+    return msgspec.structs.replace(description, extents=tuple(extents))
 
 
 def _with_fewer_settings(description: DiskDescription) -> DiskDescription:

@@ -57,6 +57,7 @@ class RecoveryMetadata(SparseRecord):
         "settings": 2,
         "parity": 2,
         "segment_copies": 2,
+        "volume_layout": 2,
     }
 
     segment_length_bytes: int = 0
@@ -92,6 +93,8 @@ class RecoveryMetadata(SparseRecord):
     parity: Parity | None = None
     segment_copies: int = 0
     """The segment's own number of copies; 0 if it uses the volume's."""
+    volume_layout: Layout | None = None
+    """The layout to which `copies` belongs. Set only if the volume has or is to get parity."""
 
 
 class ExtentSpec(SparseRecord):
