@@ -205,8 +205,8 @@ MUTANTS = (
     mutant(
         "quorum-fewer-copies-untested-disks",
         "a reduction of copies relies on disk writes from before the request",
-        "vastskyd/manager/commands/copies.py",
-        ("segment.revision + (copies < volume.copies)", "segment.revision"),
+        "vastskyd/manager/rules/copy_changes.py",
+        ("segment.revision + (copies < legs)", "segment.revision"),
         _KEEPS_WORKING_LEG,
     ),
     mutant(

@@ -15,7 +15,7 @@ from vastskyd.manager.commands.snapshots import (
     ensure_pool,
     get_snapshot,
 )
-from vastskyd.manager.rules.clones import clone_segments, with_clone
+from vastskyd.manager.rules.clones import with_clone, with_clone_segments
 from vastskyd.manager.rules.copy_changes import missing_bytes
 from vastskyd.manager.state.capacity import wanted_copies
 from vastskyd.manager.state.clones import check_copied
@@ -74,8 +74,8 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
         clone = msgspec.structs.replace(clone, pool=Pool(device=0, last=0, mapped=True))
     pool = with_clone(pool, pool.device if snapshot is None else snapshot.device, clone, space)
     context.records.put(msgspec.structs.replace(source, pool=pool))
-    segments = clone_segments(context, source_disk(source.id, pool.last), clone, space)
-    context.records.put(msgspec.structs.replace(clone, segments=segments))
+    disk = source_disk(source.id, pool.last)
+    context.records.put(with_clone_segments(context, disk, clone, space))
     of = source.name if snapshot is None else f"{source.name}@{snapshot.name}"
     context.event(Severity.INFO, "volume-cloned", clone.id, f"volume {name} is a clone of {of}")
     total_bytes = missing_bytes(context, context.records.volumes[clone.id])
@@ -116,8 +116,11 @@ def _check_count(source: Volume, pool: Pool) -> None:
 def _new_volume(
     context: PlanningContext, source: Volume, name: str, size_bytes: int, copies: int
 ) -> Volume:
-    wanted = source.layout if LAYOUTS[source.layout].redundant else DEFAULT_LAYOUT
-    count, layout = wanted_copies(size_bytes, copies or source.copies, wanted)
+    """A clone has its source's parity, unless a number of copies is specified."""
+    count, layout = source.copies, source.layout
+    if copies or not LAYOUTS[layout].parity_legs:
+        wanted = layout if LAYOUTS[layout].mirrored else DEFAULT_LAYOUT
+        count, layout = wanted_copies(size_bytes, copies or count, wanted)
     check_layout(context, layout)
     return Volume(
         id=new_volume_id(context),
@@ -131,4 +134,5 @@ def _new_volume(
         created_s=context.wall_s,
         sector_bytes=sector_bytes(context, source),
         transport=source.transport,
+        auto_legs=source.auto_legs and not copies,
     )

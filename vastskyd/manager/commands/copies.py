@@ -1,17 +1,22 @@
-"""Handles requests to change a volume's number of copies or its layout."""
+"""Handles requests to change a volume's layout, or its number of copies or legs."""
 
 import msgspec
 
+from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.rules.copy_changes import (
     add_missing_legs,
-    count,
     described,
     missing_bytes,
+    start_change,
+    with_geometry,
 )
 from vastskyd.manager.rules.layout_changes import begin_change, new_legs_fit
+from vastskyd.manager.rules.widening import widest
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.clones import check_copied
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.conversion_space import conversion_shortage
+from vastskyd.manager.state.geometry import check_options, full_copies, legs_for
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.sector_sizes import sector_size_note
 from vastskyd.model.api.requests import SetCopies, SetLayout
@@ -23,11 +28,10 @@ from vastskyd.model.cluster.records import (
     FailureDomain,
     Layout,
     Segment,
-    Severity,
     Volume,
     VolumeState,
 )
-from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError
+from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
@@ -38,16 +42,42 @@ def set_copies(context: PlanningContext, request: SetCopies) -> Job:
     A linear volume that gets more is converted to the default layout.
     """
     volume = context.records.volume(request.volume)
+    if LAYOUTS[volume.layout].parity_legs:
+        raise ConflictError(
+            f"volume {volume.name} has {described(volume)}, which stores parity instead of copies",
+            hint=f"change their number with --legs, or convert it to a mirror: `vastskyctl volume"
+            f" set {volume.name} --layout {DEFAULT_LAYOUT} --copies {request.copies}`",
+        )
     single = request.copies == 1 or LAYOUTS[volume.layout].redundant
     return _change(context, volume, request.copies, volume.layout if single else DEFAULT_LAYOUT)
 
 
 def set_layout(context: PlanningContext, request: SetLayout) -> Job:
     volume = context.records.volume(request.volume)
-    return _change(context, volume, request.copies or volume.copies, request.layout)
+    layout, allowed = request.layout, LAYOUTS[request.layout].legs
+    check_options(layout, request.copies, request.legs, auto_legs=request.auto_legs)
+    if not allowed:
+        copies = request.copies or full_copies(volume.layout, volume.copies)
+        return _change(context, volume, copies, layout)
+    present = volume.copies if LAYOUTS[volume.layout].parity_legs else 0
+    hosts = legs_for(context, layout, now=False)
+    if request.legs or not (request.auto_legs or volume.auto_legs):
+        legs = request.legs or (present if present in allowed else hosts)
+        return _change(context, volume, legs, layout)
+    # A host that is only unreachable is no reason to give up a leg.
+    legs = max(allowed[0], min(present, hosts))
+    wider = widest(context, volume, layout, legs)
+    return _change(context, volume, wider.copies if wider else legs, layout, auto_legs=True)
 
 
-def _change(context: PlanningContext, volume: Volume, copies: int, layout: Layout) -> Job:
+def _change(
+    context: PlanningContext,
+    volume: Volume,
+    copies: int,
+    layout: Layout,
+    *,
+    auto_legs: bool = False,
+) -> Job:
     """Starts the change and returns its job.
 
     The rules do the work (copy_changes.py, layout_changes.py), but the first legs are placed here,
@@ -56,42 +86,30 @@ def _change(context: PlanningContext, volume: Volume, copies: int, layout: Layou
     _check(context, volume, copies, layout)
     running = context.running_jobs(JobKind.CHANGE, subject=volume.id)
     if (copies, layout) == (volume.copies, volume.layout):
-        for job in running:
-            return job
-        job = context.start_job(JobKind.CHANGE, volume.id, volume.name)
-        context.end_job(job, f"volume {volume.name} has {described(volume)} already")
-        return context.records.jobs[job.id]
-    changed = _with_layout(volume, copies, layout)
-    what = described(changed)
+        context.records.put(msgspec.structs.replace(volume, auto_legs=auto_legs))
+        return running[0] if running else _confirm(context, volume)
+    changed = with_geometry(volume, copies, layout, auto_legs=auto_legs)
     for job in running:
-        why = f"volume {volume.name}: superseded by a later request for {what}"
+        why = f"volume {volume.name}: superseded by a later request for {described(changed)}"
         context.fail_job(job, ConflictError(why))
-    message = f"volume {volume.name} is being changed from {described(volume)} to {what}"
-    context.event(Severity.INFO, "copies-set", volume.id, message)
     context.records.put(changed)
-    _place(context, changed, more_copies=copies > volume.copies)
-    total_bytes = missing_bytes(context, context.records.volumes[volume.id])
-    return context.start_job(JobKind.CHANGE, volume.id, volume.name, total_bytes=total_bytes)
+    has_parity = volume.journals or LAYOUTS[layout].parity_legs
+    if has_parity and (shortage := conversion_shortage(context, changed)):
+        message = f"cannot convert volume {volume.name} to {described(changed)}: {shortage}"
+        raise with_absences(context, NoSpaceError(message, hint=_space_hint(context)))
+    _place(context, changed, more_copies=copies > volume.copies and not has_parity)
+    return start_change(context, volume, context.records.volumes[volume.id])
 
 
-def _with_layout(volume: Volume, copies: int, layout: Layout) -> Volume:
-    """Returns the volume with this layout. Its segments keep their current layouts for now.
-
-    With fewer copies they get a new revision, which tests the disks (leg_status.recorded_legs).
-    """
-
-    def changed(segment: Segment) -> Segment:
-        present = volume.layout_of(segment)
-        return msgspec.structs.replace(
-            segment,
-            layout=None if present is layout else present,
-            revision=segment.revision + (copies < volume.copies),
-        )
-
-    segments, growing = tuple(map(changed, volume.segments)), tuple(map(changed, volume.growing))
-    return msgspec.structs.replace(
-        volume, copies=copies, layout=layout, segments=segments, growing=growing
-    )
+def _confirm(context: PlanningContext, volume: Volume) -> Job:
+    """Returns the job of a request for the volume's own geometry. With parity, segments may still
+    differ: after a rebuild of the records, or if they were added while a host was down."""
+    if volume.journals and any(segment.layout for segment in volume.segments):
+        total_bytes = missing_bytes(context, volume)
+        return context.start_job(JobKind.CHANGE, volume.id, volume.name, total_bytes=total_bytes)
+    job = context.start_job(JobKind.CHANGE, volume.id, volume.name)
+    context.end_job(job, f"volume {volume.name} has {described(volume)} already")
+    return context.records.jobs[job.id]
 
 
 def _place(context: PlanningContext, volume: Volume, *, more_copies: bool) -> None:
@@ -112,7 +130,8 @@ def _place(context: PlanningContext, volume: Volume, *, more_copies: bool) -> No
 
 
 def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout) -> None:
-    if not 1 <= copies <= COPIES_MAX:
+    has_parity = bool(LAYOUTS[layout].parity_legs)
+    if not has_parity and not 1 <= copies <= COPIES_MAX:
         raise InvalidError(
             f"a volume cannot have {copies} copies", hint=f"ask for 1 to {COPIES_MAX}"
         )
@@ -124,13 +143,14 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
     check_copied(context, volume, "get other copies")
     if copies > 1 and not LAYOUTS[layout].redundant:
         raise ConflictError(
-            f"layout {layout} keeps a single copy, and volume {volume.name} has {copies}",
+            f"layout {layout} keeps a single copy, and volume {volume.name} has "
+            + (described(volume) if LAYOUTS[volume.layout].parity_legs else str(copies)),
             hint=(
                 f"to remove the other copies: `vastskyctl volume set {volume.name} --layout "
                 "linear --copies 1`"
             ),
         )
-    if layout is not volume.layout:
+    if layout is not volume.layout or (has_parity and copies != volume.copies):
         check_pool_created(volume)
         if is_growing(volume):
             raise ConflictError(
@@ -141,6 +161,8 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
         check_layout(
             context, Layout.MIRROR, "a change of layout"
         )  # both were added in the same release
+        if has_parity and not volume.journals and volume.attachment is not None:
+            _check_offline(context, [volume.attachment.head], layout)
 
 
 def check_layout(context: PlanningContext, layout: Layout, what: str = "") -> None:
@@ -155,6 +177,29 @@ def check_layout(context: PlanningContext, layout: Layout, what: str = "") -> No
     if older:
         check_reported(context, older)
         raise older_release(older, what or f"layout {layout}")
+    cluster = context.records.the_cluster()
+    # An older manager cannot load records with parity, so it could not take over.
+    managers = (*cluster.managers, *cluster.new_managers) if LAYOUTS[layout].parity_legs else ()
+    unsure = [node for node in managers if not context.node_status[node].knows(layout)]
+    if unsure and not has_parity_volumes(context):
+        _check_offline(context, unsure, layout)
+
+
+def _check_offline(context: PlanningContext, nodes: list[NodeId], layout: Layout) -> None:
+    """Raises an error unless the nodes are known to support the layout, even if offline."""
+    for node in nodes:
+        if context.node_status[node].report is None:
+            raise UnreachableError(
+                f"{node} is unreachable, and has not reported whether it supports layout {layout}",
+                hint=unreachable_hint(node),
+            )
+        if not context.node_status[node].knows(layout):
+            raise older_release([node], f"layout {layout}")
+
+
+def has_parity_volumes(context: PlanningContext) -> bool:
+    volumes = context.records.volumes.values()
+    return any(each.journals or LAYOUTS[each.layout].parity_legs for each in volumes)
 
 
 def check_reported(context: PlanningContext, nodes: list[NodeId]) -> None:
@@ -177,23 +222,35 @@ def older_release(nodes: list[NodeId], what: str) -> ConflictError:
     )
 
 
-def _no_space(context: PlanningContext, volume: Volume, segment: Segment) -> NoSpaceError:
-    need = format_size(LAYOUTS[volume.layout].extent_length(segment.length_bytes, volume.copies))
+def _space_hint(context: PlanningContext) -> str:
     apart = context.failure_domain is FailureDomain.HOST
     where = "host" if apart else "drive"
     hint = f"enrol a disk on another {where} (`vastskyctl disk list --all` shows candidates)"
     if apart:
         hint += "; `vastskyctl cluster set --failure-domain disk` lets one host hold several copies"
+    return hint
+
+
+def _no_space(context: PlanningContext, volume: Volume, segment: Segment) -> NoSpaceError:
+    policy = placement_policy(context, volume.copies, volume.layout)
+    need = format_size(policy.leg_bytes(segment.length_bytes))
+    where = "host" if context.failure_domain is FailureDomain.HOST else "drive"
     alike = sector_size_note(context, volume)
-    if segment.layout is not None:
+    if segment.layout is None:
         return NoSpaceError(
-            f"no space to convert volume {volume.name} to layout {volume.layout}: while a segment "
-            f"is copied, it needs {count(volume.copies)} more, each with {need} of contiguous "
-            f"space, on separate {where}s{alike}",
-            hint=hint,
+            f"no space for {policy.described} of volume {volume.name}: segment {segment.index} "
+            f"needs {need} of contiguous space on a {where} without a copy of it{alike}",
+            hint=_space_hint(context),
         )
+    message = (
+        f"no space to convert volume {volume.name} to layout {volume.layout}: while a segment "
+        f"is copied, it needs {policy.described} more, each with {need} of contiguous "
+        f"space, on separate {where}s{alike}"
+    )
+    if not policy.parity_legs:
+        return NoSpaceError(message, hint=_space_hint(context))
+    journal = format_size(policy.journal_bytes(segment.length_bytes))
     return NoSpaceError(
-        f"no space for {count(volume.copies)} of volume {volume.name}: segment {segment.index} "
-        f"needs {need} of contiguous space on a {where} without a copy of it{alike}",
-        hint=hint,
+        f"{message}, and {policy.journal_copies} copies of a journal of {journal}",
+        hint="enrol disks (`vastskyctl disk list --all` shows candidates), or delete volumes",
     )

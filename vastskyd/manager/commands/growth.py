@@ -5,14 +5,18 @@ import msgspec
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.leg_status import volume_status
-from vastskyd.manager.state.new_segments import check_thin_size, extent_bytes, place_more
+from vastskyd.manager.state.new_segments import (
+    check_thin_size,
+    extent_bytes,
+    place_more,
+    with_journals,
+)
 from vastskyd.manager.state.pools import (
     check_pool_created,
     is_growing,
     is_thin,
     metadata_for,
     metadata_left_bytes,
-    with_metadata,
 )
 from vastskyd.manager.state.shares import is_share
 from vastskyd.model.api.requests import GrowVolume, RenameVolume
@@ -46,12 +50,12 @@ def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
     metadata_bytes = 0
     if volume.pool is not None:
         metadata_bytes = min(metadata_for(more_bytes), metadata_left_bytes(volume.all_segments()))
-    segments = place_more(context, volume, more_bytes + metadata_bytes)
-    growing = (*volume.growing, *with_metadata(segments, metadata_bytes))
+    volume, segments = place_more(context, volume, more_bytes + metadata_bytes, metadata_bytes)
+    growing = (*volume.growing, *segments)
     context.records.put(
         msgspec.structs.replace(volume, growing=growing, growing_to_bytes=size_bytes)
     )
-    total_bytes = extent_bytes(context, growing)
+    total_bytes = extent_bytes(context, with_journals(volume, growing))
     return context.start_job(JobKind.GROW, volume.id, volume.name, total_bytes=total_bytes)
 
 

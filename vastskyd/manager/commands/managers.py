@@ -2,6 +2,7 @@
 
 import msgspec
 
+from vastskyd.manager.commands.copies import has_parity_volumes, older_release
 from vastskyd.manager.commands.service_checks import check_service_managers
 from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
 from vastskyd.manager.state.context import PlanningContext
@@ -22,6 +23,10 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     wanted = tuple(context.records.node(node).id for node in dict.fromkeys(request.managers))
     _check_set(context, cluster, wanted)
     check_service_managers(context, (node for node in wanted if node not in managers_of(cluster)))
+    reported = [node for node in wanted if context.node_status[node].report is not None]
+    older = [node for node in reported if not context.node_status[node].knows_parity]
+    if older and has_parity_volumes(context):
+        raise older_release(older, "managing volumes with parity")
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
         if is_same:

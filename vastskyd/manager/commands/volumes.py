@@ -3,6 +3,8 @@
 Each function validates the request and changes the records. The rules and the nodes do the rest.
 """
 
+from contextlib import suppress
+
 import msgspec
 
 from vastskyd.manager.commands.copies import (
@@ -20,12 +22,11 @@ from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
 from vastskyd.manager.rules.detached_repair import attach_for_use
 from vastskyd.manager.rules.pools import new_pool
 from vastskyd.manager.rules.scrub import begin_scrub
-from vastskyd.manager.state.capacity import wanted_copies
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.geometry import wanted_geometry
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.new_ids import new_volume_id
-from vastskyd.manager.state.new_segments import new_segments, place_new
-from vastskyd.manager.state.pools import with_metadata
+from vastskyd.manager.state.new_segments import Placed, new_segments, place_new
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.model.api.requests import (
@@ -54,6 +55,7 @@ from vastskyd.model.errors import (
     ConflictError,
     ExistsError,
     InvalidError,
+    NoSpaceError,
     UnreachableError,
 )
 from vastskyd.model.ids import NodeId, volume_name
@@ -68,19 +70,25 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
             f"there is a volume {name} already",
             hint=f"choose another name; `vastskyctl volume show {name}` shows the existing volume",
         )
-    copies, layout = wanted_copies(request.size_bytes, request.copies, request.layout)
+    copies, layout = wanted_geometry(
+        context,
+        request.size_bytes,
+        request.copies,
+        request.layout,
+        request.legs,
+        auto_legs=request.auto_legs,
+    )
     transport = request.transport or context.records.the_cluster().transport
     check_transport(context, transport)
     check_layout(context, layout)
     if request.thin:
         check_pools(context, "a thin volume")
-    policy = placement_policy(context, copies, layout)
-    placed, metadata_bytes = place_new(context, request.size_bytes, policy, thin=request.thin)
+    placed, metadata_bytes = _place(context, request, copies, layout)
     volume = Volume(
         id=new_volume_id(context),
         name=name,
         size_bytes=align_up(request.size_bytes),
-        copies=copies,
+        copies=len(placed[0].extents),
         layout=layout,
         state=VolumeState.CREATING,
         segments=(),
@@ -89,11 +97,31 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         sector_bytes=common_sector_bytes(context, placed),
         transport=transport,
         pool=new_pool() if request.thin else None,
+        auto_legs=request.auto_legs,
     )
-    segments = with_metadata(new_segments(context, volume, placed), metadata_bytes)
+    volume, segments = new_segments(context, volume, placed, metadata_bytes)
     context.records.put(msgspec.structs.replace(volume, segments=segments))
-    total_bytes = sum(extent.length_bytes for each in placed for extent in each.extents)
+    total_bytes = sum(extent.length_bytes for each in placed for extent in each.all_extents())
     return context.start_job(JobKind.CREATE, volume.id, name, total_bytes=total_bytes)
+
+
+def _place(
+    context: PlanningContext, request: CreateVolume, legs: int, layout: Layout
+) -> tuple[Placed, int]:
+    """With `auto_legs`, a volume starts narrower if some hosts lack the space."""
+
+    def place(count: int) -> tuple[Placed, int]:
+        policy = placement_policy(context, count, layout)
+        return place_new(context, request.size_bytes, policy, thin=request.thin)
+
+    try:
+        return place(legs)
+    except NoSpaceError:
+        for fewer in reversed(LAYOUTS[layout].legs if request.auto_legs else ()):
+            with suppress(NoSpaceError):
+                if fewer < legs:
+                    return place(fewer)
+        raise
 
 
 def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
@@ -211,7 +239,8 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
         raise UnreachableError(f"node {head.id} is unreachable", hint=unreachable_hint(head.id))
     status = context.node_status[head.id]
     if status.report is not None and not status.knows_layouts_of(volume):
-        raise older_release([head.id], f"layout {volume.layout}")
+        is_parity = volume.journals and status.knows(volume.layout)
+        raise older_release([head.id], "parity" if is_parity else f"layout {volume.layout}")
     check_head(context, head, volume)
     check_service_head(context, head.id, volume)
 
@@ -268,7 +297,7 @@ def scrub_volume(context: PlanningContext, request: ScrubVolume) -> Job:
     if not LAYOUTS[volume.layout].comparable:
         raise ConflictError(
             f"volume {volume.name} has layout {volume.layout}, whose copies cannot be compared",
-            hint=f"only volumes of layout {Layout.RAID1} can be scrubbed",
+            hint="only volumes of layout raid1, raid5 or raid6 can be scrubbed",
         )
     attachment = volume.user_attachment()
     if attachment is None or attachment.state is not AttachmentState.ATTACHED:

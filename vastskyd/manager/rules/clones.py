@@ -3,11 +3,13 @@
 import msgspec
 
 from vastskyd.manager.rules.copy_changes import missing_bytes
+from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.pools import with_step, without_device
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.geometry import with_own_layout
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.new_segments import place_more
-from vastskyd.manager.state.pools import STEP_MIN_BYTES, PoolSpace, allocated, with_metadata
+from vastskyd.manager.state.pools import STEP_MIN_BYTES, PoolSpace, allocated
 from vastskyd.model.clone_sources import source_disk
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import SINGLE_COPY
@@ -50,24 +52,26 @@ def with_clone(pool: Pool, origin: int, clone: Volume, space: PoolSpace) -> Pool
     return msgspec.structs.replace(pool, clones=(*pool.clones, source))
 
 
-def clone_segments(
+def with_clone_segments(
     context: PlanningContext, disk: DiskId, clone: Volume, space: PoolSpace
-) -> tuple[Segment, ...]:
-    """Returns further segments of the clone on the pseudo `disk`. They have their future copies, so
+) -> Volume:
+    """Returns the clone with further segments on the pseudo `disk`. They have their future legs, so
     that a lack of space is reported now. Raises NoSpaceError."""
-    segments, offset_bytes = [], allocated(clone.segments).total_bytes
-    for own in with_metadata(place_more(context, clone, space.total_bytes), space.metadata_bytes):
+    segments, offset_bytes = [*clone.segments], allocated(clone.segments).total_bytes
+    clone, new = place_more(context, clone, space.total_bytes, space.metadata_bytes)
+    for own in new:
         legs = tuple(msgspec.structs.replace(leg, state=LegState.REBUILDING) for leg in own.legs)
         segment = msgspec.structs.replace(
-            own,
+            with_own_layout(clone, own, SINGLE_COPY, 1),
             legs=(_source_leg(context, disk, clone, own, offset_bytes),),
             initialised=True,
             layout=SINGLE_COPY,
-            change=LayoutChange(layout=clone.layout, legs=legs),
+            parity=None,
+            change=LayoutChange(layout=clone.layout, legs=legs, parity=own.parity),
         )
         segments.append(segment)
         offset_bytes += own.length_bytes
-    return tuple(segments)
+    return msgspec.structs.replace(clone, segments=tuple(segments))
 
 
 def _source_leg(
@@ -143,15 +147,13 @@ def _extend(
         raise NoSpaceError("its thin metadata is too small", hint="clone the volume again")
     pool = with_clone(volume.pool, thin_clone_devices(source.device)[0], clone, space)
     disk, offset_bytes = source_disk(volume.id, pool.last), 0
-    added = clone_segments(context, disk, clone, more)
+    before, clone = clone.segments, with_clone_segments(context, disk, clone, more)
     context.records.put(msgspec.structs.replace(volume, pool=pool))
-    for segment in clone.segments:
+    for segment in before:
         context.release_extent(segment.legs[0].extent)
         leg = _source_leg(context, disk, clone, segment, offset_bytes)
         clone = context.put_segment(clone, msgspec.structs.replace(segment, legs=(leg,)))
         offset_bytes += segment.length_bytes
-    clone = msgspec.structs.replace(clone, segments=(*clone.segments, *added))
-    context.records.put(clone)
     for job in context.running_jobs(JobKind.CLONE, subject=clone.id):
         context.records.put(msgspec.structs.replace(job, total_bytes=missing_bytes(context, clone)))
 
@@ -159,8 +161,5 @@ def _extend(
 def _delete(context: PlanningContext, clone: Volume, error: NoSpaceError) -> None:
     for job in context.running_jobs(*JobKind, subject=clone.id):
         context.fail_job(job, error)
-    for segment in clone.all_segments():
-        for leg in segment.all_legs():
-            context.release_extent(leg.extent)
-    context.records.delete(clone)
+    drop_volume(context, clone)
     context.event(Severity.INFO, "volume-deleted", clone.id, error.message)

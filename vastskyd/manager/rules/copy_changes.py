@@ -11,16 +11,18 @@ from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.migration import worst_leg
 from vastskyd.manager.rules.redundancy import answering_legs, remove_leg, start_rebuild
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
-from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
+from vastskyd.manager.state.geometry import with_own_layout
 from vastskyd.manager.state.leg_status import leg_statuses, reachable, recorded_legs, volume_status
-from vastskyd.manager.state.placement import PlacedExtent
+from vastskyd.manager.state.placement import PlacedExtent, describe_legs
 from vastskyd.manager.state.sector_sizes import place_matching_leg
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.records import (
     AttachmentState,
     ExtentState,
     FailureDomain,
+    Layout,
     LayoutChange,
     Leg,
     LegState,
@@ -40,16 +42,20 @@ from vastskyd.model.units import format_size
 def change_copies(context: PlanningContext) -> None:
     """Adds and removes legs, and ends the jobs of changes that are complete."""
     for volume in context.volumes():
-        for segment in volume.segments if volume.state is VolumeState.AVAILABLE else ():
-            # A layout change creates the right number of legs anyway.
-            if segment.layout is None and LAYOUTS[volume.layout].redundant:
+        for segment in volume.active_segments() if volume.state is VolumeState.AVAILABLE else ():
+            traits = LAYOUTS[volume.layout_of(segment)]
+            # A layout change creates the right number of legs anyway, unless the segment has its
+            # own number: then it may be waiting for more hosts.
+            has_number = segment.layout is None or segment.copies or segment.parity
+            if traits.redundant and has_number and len(segment.legs) < volume.copies_of(segment):
                 add_missing_legs(context, volume.id, segment.index)
+            if traits.mirrored and segment.layout is None:
                 _remove_legs(context, volume.id, segment.index)
     for job in running_changes(context):
         volume_now = context.records.volumes.get(VolumeId(job.subject))
         if volume_now is None:
             context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
-        elif _is_changed(context, volume_now):
+        elif is_changed(context, volume_now):
             is_clone = job.kind is JobKind.CLONE
             copied = f"volume {volume_now.name} is fully copied and no longer depends on its source"
             context.end_job(job, copied if is_clone else _outcome(context, volume_now))
@@ -63,24 +69,48 @@ def running_changes(context: PlanningContext) -> list[Job]:
     ]
 
 
-def _is_changed(context: PlanningContext, volume: Volume) -> bool:
+def with_geometry(volume: Volume, copies: int, layout: Layout, *, auto_legs: bool) -> Volume:
+    """Returns the volume with this layout. Its segments keep their current layouts for now.
+
+    With fewer copies they get a new revision, which tests the disks (leg_status.recorded_legs).
+    """
+    after = msgspec.structs.replace(volume, copies=copies, layout=layout, auto_legs=auto_legs)
+
+    def changed(segment: Segment) -> Segment:
+        legs = volume.copies_of(segment)
+        kept = with_own_layout(after, segment, volume.layout_of(segment), legs)
+        return msgspec.structs.replace(kept, revision=segment.revision + (copies < legs))
+
+    segments, growing = tuple(map(changed, volume.segments)), tuple(map(changed, volume.growing))
+    return msgspec.structs.replace(after, segments=segments, growing=growing)
+
+
+def start_change(context: PlanningContext, before: Volume, after: Volume, why: str = "") -> Job:
+    """Starts the job of a change that has been stored."""
+    message = f"volume {after.name} is being changed from {described(before)} to {described(after)}"
+    context.event(Severity.INFO, "copies-set", after.id, message + why)
+    total_bytes = missing_bytes(context, after)
+    return context.start_job(JobKind.CHANGE, after.id, after.name, total_bytes=total_bytes)
+
+
+def is_changed(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether all segments have the volume's geometry, and all legs are in sync."""
     extents = context.records.extents
-    return not any(segment.layout for segment in volume.growing) and all(
-        len(segment.legs) == volume.copies
-        and not (segment.layout or segment.change)
+    return not any(each.layout or each.change for each in volume.all_segments()) and all(
+        len(segment.legs) == volume.copies_of(segment)
         and all(
             leg.state is LegState.IN_SYNC
             and (extent := extents.get(leg.extent)) is not None
             and extent.state is ExtentState.READY
             for leg in segment.legs
         )
-        for segment in volume.segments
+        for segment in volume.active_segments()
     )
 
 
 def change_note(context: PlanningContext, volume: Volume) -> str:
     """Describes the change in progress, or returns an empty string."""
-    if _is_changed(context, volume):
+    if is_changed(context, volume):
         return ""
     jobs = context.running_jobs(JobKind.CHANGE, subject=volume.id)
     if not jobs:
@@ -102,12 +132,14 @@ def wait_for_space(context: PlanningContext, volume: Volume) -> str:
             missing = volume.copies - len(segment.legs)
         else:
             continue
-        need = format_size(
-            LAYOUTS[volume.layout].extent_length(segment.length_bytes, volume.copies)
-        )
+        policy = placement_policy(context, volume.copies, volume.layout)
+        need = format_size(policy.leg_bytes(segment.length_bytes))
         apart = "host" if context.failure_domain is FailureDomain.HOST else "drive"
         where = f"another {apart}" if missing == 1 else f"each of {missing} {apart}s"
         wait = f"waits for {need} of contiguous free space on {where}"
+        if policy.parity_legs:
+            journal = format_size(policy.journal_bytes(segment.length_bytes))
+            wait += f", and for {journal} more on {policy.journal_copies} {apart}s for a journal"
         if absent := absent_nodes(context):
             return f"{wait}, while {describe_absences(context, absent)}"
         return f"{wait}; delete volumes or enrol disks"
@@ -127,19 +159,17 @@ def _outcome(context: PlanningContext, volume: Volume) -> str:
     )
 
 
-def count(copies: int) -> str:
-    return "1 copy" if copies == 1 else f"{copies} copies"
-
-
 def described(volume: Volume) -> str:
-    """Describes the volume's copies, as in "2 copies of layout raid1"."""
-    return f"{count(volume.copies)} of layout {volume.layout}"
+    """Describes the volume's legs, as in "2 copies of layout raid1"."""
+    legs = describe_legs(volume.copies, LAYOUTS[volume.layout].parity_legs)
+    return f"{legs} of layout {volume.layout}"
 
 
 def missing_bytes(context: PlanningContext, volume: Volume) -> int:
     """Returns the bytes left to copy until all legs are in sync.
 
-    A segment that still has another layout counts in full.
+    A segment that still has another layout counts in full. A leg with parity receives its share of
+    the bytes.
     """
     statuses = leg_statuses(context, volume)
     left_bytes = 0
@@ -156,7 +186,7 @@ def missing_bytes(context: PlanningContext, volume: Volume) -> int:
             if status is None or status.condition is not LegCondition.ACTIVE:
                 done_bytes = 0 if status is None else status.done_bytes
                 left_bytes += max(0, length_bytes - done_bytes)
-    return left_bytes
+    return left_bytes // LAYOUTS[volume.layout].data_legs(volume.copies)
 
 
 # --- adding copies ------------------------------------------------------------------------
@@ -165,7 +195,7 @@ def missing_bytes(context: PlanningContext, volume: Volume) -> int:
 def _place_leg(context: PlanningContext, volume: Volume, segment: Segment) -> PlacedExtent | None:
     """Returns space for one more leg of the segment."""
     others = context.locations(leg.extent for leg in segment.legs)
-    length_bytes = LAYOUTS[volume.layout].extent_length(segment.length_bytes, volume.copies)
+    length_bytes = leg_length(volume, segment)
     return place_matching_leg(
         context, volume, length_bytes, context.free_spaces(), others, context.failure_domain
     )
@@ -180,10 +210,10 @@ def _lacks_leg(context: PlanningContext, volume: Volume, segment: Segment) -> bo
 def add_missing_legs(context: PlanningContext, volume_id: VolumeId, index: int) -> bool:
     """Places the legs that the segment lacks. Returns False if no disk has space for one."""
     volume = context.records.volumes[volume_id]
-    segment = volume.segments[index]
+    segment = volume.segment(index)
     if segment.in_doubt or (not segment.initialised and volume.attachment is not None):
         return True  # its head may be creating the array from the existing legs
-    while len(segment.legs) < volume.copies:
+    while len(segment.legs) < volume.copies_of(segment):
         placed = _place_leg(context, volume, segment)
         if placed is None:
             return False
@@ -193,7 +223,7 @@ def add_missing_legs(context: PlanningContext, volume_id: VolumeId, index: int) 
         volume = context.put_segment(
             volume, msgspec.structs.replace(segment, legs=(*segment.legs, new))
         )
-        segment = volume.segments[index]
+        segment = volume.segment(index)
         if segment.initialised and volume.attachment is not None:
             start_rebuild(context, volume, segment, extent.id)
         where = disk_name(context.records.disks[placed.disk])

@@ -49,7 +49,7 @@ def check_no_clones(context: PlanningContext, volume: Volume) -> None:
 
 def drop_volume(context: PlanningContext, volume: Volume) -> None:
     """Deletes the volume's record. Its storage hosts wipe the extents and then free them."""
-    for segment in volume.all_segments():
+    for segment in volume.stored_segments():
         for leg in segment.all_legs():
             context.release_extent(leg.extent)
     context.records.delete(volume)

@@ -4,17 +4,20 @@ Until then the volume does not depend on them, so it can fail over and be repair
 head then sets them up like the segments of a new volume, and extends the volume's device or pool.
 """
 
+from contextlib import suppress
 from functools import partial
 from itertools import takewhile
 
 import msgspec
 
+from vastskyd.manager.rules.pools import with_extension
 from vastskyd.manager.rules.redundancy import is_gone
 from vastskyd.manager.state.absences import is_down
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import volume_status
-from vastskyd.manager.state.pool_growth import usable_copies
+from vastskyd.manager.state.new_segments import release_legs, with_journals
+from vastskyd.manager.state.pool_growth import first_extension, usable_copies
 from vastskyd.manager.state.pools import (
     has_metadata,
     is_being_mapped,
@@ -24,6 +27,7 @@ from vastskyd.manager.state.pools import (
 )
 from vastskyd.manager.state.sector_sizes import place_replacement
 from vastskyd.model.cluster.jobs import JobKind, JobState
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     SERVING,
     AttachmentState,
@@ -34,7 +38,13 @@ from vastskyd.model.cluster.records import (
     Severity,
     Volume,
 )
-from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError, VastskyError
+from vastskyd.model.errors import (
+    ConflictError,
+    DeviceError,
+    NoSpaceError,
+    UnreachableError,
+    VastskyError,
+)
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import format_unrounded
 
@@ -57,20 +67,25 @@ def grow_volumes(context: PlanningContext) -> None:
 
 
 def give_up_growth(context: PlanningContext, volume: Volume) -> None:
-    for segment in volume.growing:
-        for leg in segment.legs:
-            context.release_extent(leg.extent)
     pool = volume.pool if has_metadata(volume) else None
-    context.records.put(msgspec.structs.replace(volume, growing=(), growing_to_bytes=0, pool=pool))
+    context.records.put(msgspec.structs.replace(_without_growth(context, volume), pool=pool))
+
+
+def _without_growth(context: PlanningContext, volume: Volume) -> Volume:
+    for segment in volume.growing:
+        volume = release_legs(context, volume, segment.legs, segment.parity)
+    return msgspec.structs.replace(volume, growing=(), growing_to_bytes=0)
 
 
 def _has_offline_host(context: PlanningContext, volume: Volume) -> bool:
-    hosts = (context.node_of(leg.extent) for each in volume.growing for leg in each.legs)
+    new = with_journals(volume, volume.growing)
+    hosts = (context.node_of(leg.extent) for each in new for leg in each.legs)
     return any(node is not None and not context.node_status[node].online for node in hosts)
 
 
-def _is_segment_ready(context: PlanningContext, segment: Segment) -> bool:
-    extents = (context.records.extents.get(leg.extent) for leg in segment.legs)
+def _is_segment_ready(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
+    legs = (leg for each in with_journals(volume, [segment]) for leg in each.legs)
+    extents = (context.records.extents.get(leg.extent) for leg in legs)
     return all(each is not None and each.state is ExtentState.READY for each in extents)
 
 
@@ -81,15 +96,17 @@ def _move_lost_legs(context: PlanningContext, volume: Volume) -> bool:
     """Replaces or drops the new legs whose disks or hosts are lost, and aborts the growth if that
     is impossible. Returns whether all legs are usable.
     """
-    for number, segment in enumerate(volume.growing):
+    for segment in with_journals(volume, volume.growing):
         for leg in segment.legs:
             error = _loss(context, volume, leg)
             if error is None:
                 continue
             may_move = not is_growing(volume) or isinstance(error, UnreachableError)
-            if may_move and _move_leg(context, volume, number, leg):
+            if may_move and _move_leg(context, volume, segment.index, leg):
                 volume = context.records.volumes[volume.id]
                 continue
+            if volume.journals and _place_pool_again(context, volume):
+                return False
             # Clones depend on a new pool as soon as they are recorded.
             if has_metadata(volume) or not has_clones(volume):
                 _fail(context, volume, error)
@@ -114,22 +131,35 @@ def _loss(context: PlanningContext, volume: Volume, leg: Leg) -> VastskyError | 
     return None
 
 
-def _move_leg(context: PlanningContext, volume: Volume, number: int, lost: Leg) -> bool:
-    """Replaces the leg of a new segment, or drops it if the volume's other segments have lost as
-    many. Returns False if neither is possible."""
-    segment = volume.growing[number]
+def _move_leg(context: PlanningContext, volume: Volume, index: int, lost: Leg) -> bool:
+    """Replaces the leg of a new segment or journal, or drops a copy if the volume's other segments
+    have lost as many. Returns False if neither is possible."""
+    segment = next(each for each in (*volume.growing, *volume.journals) if each.index == index)
     legs = [leg for leg in segment.legs if leg.extent != lost.extent]
     placed = place_replacement(context, volume, segment, lost.extent, context.free_spaces())
     if placed is not None:
         extent = context.new_extent(volume, segment.index, placed)
         legs.append(msgspec.structs.replace(lost, extent=extent.id, since_s=context.wall_s))
-    elif len(legs) < usable_copies(context, volume):
+    elif segment.parity or is_journal(index) or len(legs) < usable_copies(context, volume):
         return False
     context.release_extent(lost.extent)
     changed = msgspec.structs.replace(segment, legs=tuple(legs), revision=segment.revision + 1)
     growing = tuple(changed if s is segment else s for s in volume.growing)
-    context.records.put(msgspec.structs.replace(volume, growing=growing))
+    journals = tuple(changed if s is segment else s for s in volume.journals)
+    context.records.put(msgspec.structs.replace(volume, growing=growing, journals=journals))
     return True
+
+
+def _place_pool_again(context: PlanningContext, volume: Volume) -> bool:
+    """Replaces the first segments of a new pool by ones for fewer hosts, if these fit. Later
+    extensions are repeated anyway."""
+    if volume.pool is None or has_metadata(volume):
+        return False
+    with suppress(NoSpaceError):
+        extension = first_extension(context, volume)
+        context.records.put(with_extension(context, _without_growth(context, volume), extension))
+        return True
+    return False
 
 
 def _fail(context: PlanningContext, volume: Volume, error: VastskyError) -> None:
@@ -156,7 +186,7 @@ def _finish_if_ready(context: PlanningContext, volume: Volume) -> None:
     # If the host stays offline, its legs are cheaper to move now than to rebuild later.
     if volume.pool is not None and _has_offline_host(context, volume):
         return
-    ready = tuple(takewhile(partial(_is_segment_ready, context), volume.growing))
+    ready = tuple(takewhile(partial(_is_segment_ready, context, volume), volume.growing))
     if len(ready) < len(volume.growing):
         _lend_to_pool(context, volume, ready)
         return

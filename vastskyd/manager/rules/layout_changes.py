@@ -1,4 +1,4 @@
-"""Converts segments to the layout of their volume.
+"""Converts segments to the layout of their volume, and with parity to its number of legs.
 
 Each layout stores different metadata on its legs, so the head copies the segment online to new
 legs. A single commit then switches the segment to them. Before the commit, all writes also go to
@@ -6,7 +6,8 @@ the former legs, and only those count. After it, the former legs still receive a
 disks of the new legs have recorded the commit. So if the manager's database is lost, the legs that
 the disks list have all data.
 
-A volume converts one segment at a time, and so needs space for one extra segment.
+A volume converts one segment at a time, and so needs space for one extra segment. New legs with
+parity have their own journal, which is placed and released with them.
 """
 
 from collections import Counter
@@ -14,14 +15,20 @@ from collections import Counter
 import msgspec
 
 from vastskyd.manager.rules.redundancy import disks_of, is_gone, rebuild_jobs
-from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
+from vastskyd.manager.state.geometry import with_own_layout
 from vastskyd.manager.state.leg_status import recorded_legs, volume_status
-from vastskyd.manager.state.placement import PlacedExtent
+from vastskyd.manager.state.new_segments import new_segment, release_legs, suitable
+from vastskyd.manager.state.placement import (
+    PlacedExtent,
+    PlacedSegment,
+    describe_legs,
+    place_segment,
+    separation,
+)
 from vastskyd.manager.state.sector_sizes import place_matching_leg
-from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import (
     AttachmentState,
-    Layout,
     LayoutChange,
     Leg,
     LegState,
@@ -68,12 +75,30 @@ def _follow(
     active = {leg.extent for leg in reported.change if leg.condition is LegCondition.ACTIVE}
     complete = active.issuperset(leg.extent for leg in change.legs)
     if complete and state_of(change) is LegState.JOINING:
-        if recorded_legs(context, segment).issuperset(leg.extent for leg in change.legs):
+        new = {leg.extent for leg in change.legs}
+        if recorded_legs(context, segment) >= new and _has_sound_journal(context, volume, change):
             _take_over(context, volume, segment, change)
     elif complete is not (state_of(change) is LegState.JOINING):
         after = LegState.JOINING if complete else LegState.REBUILDING
         revised = msgspec.structs.replace(segment, revision=segment.revision + 1)
         _put_change(context, volume, revised, _in_state(context, change, after))
+
+
+def _journal_of(volume: Volume, change: LayoutChange) -> Segment | None:
+    return None if change.parity is None else volume.segment(change.parity.journal)
+
+
+def _has_sound_journal(context: PlanningContext, volume: Volume, change: LayoutChange) -> bool:
+    """Returns whether the new legs need no journal, or all its copies work and are recorded on
+    their disks. Without it the array could not be assembled again."""
+    journal = _journal_of(volume, change)
+    if journal is None:
+        return True
+    reported = _reported(context, volume, journal)
+    legs = () if reported is None else reported.legs
+    active = {leg.extent for leg in legs if leg.condition is LegCondition.ACTIVE and not leg.away}
+    proven = active & recorded_legs(context, journal) & set(journal.in_sync())
+    return journal.initialised and len(proven) >= journal.copies
 
 
 def _reported(context: PlanningContext, volume: Volume, segment: Segment) -> SegmentStatus | None:
@@ -103,24 +128,32 @@ def _take_over(
     context: PlanningContext, volume: Volume, segment: Segment, change: LayoutChange
 ) -> None:
     """Switches the segment to the new legs. All of them have every acknowledged write."""
-    former = LayoutChange(layout=volume.layout_of(segment), legs=segment.legs)
+    former = LayoutChange(
+        layout=volume.layout_of(segment), legs=segment.legs, parity=segment.parity
+    )
     after = msgspec.structs.replace(
-        segment,
+        with_own_layout(volume, segment, change.layout, len(change.legs)),
         legs=_in_state(context, change, LegState.IN_SYNC).legs,
-        layout=_own_layout(volume, change.layout),
+        parity=change.parity,
         change=_in_state(context, former, LegState.BEHIND),
         undecided_bytes=0,
     )
     context.put_segment(volume, after)
-    for leg in segment.legs:
-        for job in rebuild_jobs(context, volume, leg.extent):
-            context.fail_job(job, ConflictError("the leg is no longer needed"))
-    message = f"volume {volume.name}, segment {segment.index}: it now has layout {change.layout}"
+    _end_rebuilds(context, volume, segment.legs)
+    message = f"volume {volume.name}, segment {segment.index}: it now has layout {_name(change)}"
     context.event(Severity.INFO, "layout-changed", volume.id, message)
 
 
-def _own_layout(volume: Volume, layout: Layout) -> Layout | None:
-    return None if layout is volume.layout else layout
+def _end_rebuilds(context: PlanningContext, volume: Volume, legs: tuple[Leg, ...]) -> None:
+    for leg in legs:
+        for job in rebuild_jobs(context, volume, leg.extent):
+            context.fail_job(job, ConflictError("the leg is no longer needed"))
+
+
+def _name(change: LayoutChange) -> str:
+    if change.parity is None:
+        return change.layout
+    return f"{change.layout} with {describe_legs(change.parity.legs, change.parity.parity_legs)}"
 
 
 # --- beginning and ending -----------------------------------------------------------------
@@ -129,12 +162,19 @@ def _own_layout(volume: Volume, layout: Layout) -> Layout | None:
 def change_layouts(context: PlanningContext) -> None:
     """Begins changes, and releases legs that are not needed any more."""
     for volume in context.volumes():
-        if volume.state is VolumeState.AVAILABLE:
+        for segment in volume.segments if volume.state is VolumeState.AVAILABLE else ():
+            if segment.change is not None:
+                _end(context, volume.id, segment.index, segment.change)
+        # The next round begins the next change, after migration.py has had its turn.
+        if volume.state is VolumeState.AVAILABLE and context.records.volumes[volume.id] is volume:
             for segment in volume.segments:
-                if segment.change is not None:
-                    _end(context, volume.id, segment.index, segment.change)
-                elif segment.layout is not None:
-                    begin_change(context, volume.id, segment.index)
+                waits = segment.change is None and segment.layout is not None
+                if (
+                    waits
+                    and not begin_change(context, volume.id, segment.index)
+                    and volume.journals
+                ):
+                    break
 
 
 def _end(context: PlanningContext, volume_id: VolumeId, index: int, change: LayoutChange) -> None:
@@ -146,9 +186,18 @@ def _end(context: PlanningContext, volume_id: VolumeId, index: int, change: Layo
     elif (
         change.layout is not volume.layout
         or len(change.legs) != volume.copies
-        or any(is_gone(context, leg.extent) or _is_leaving(context, leg) for leg in change.legs)
+        or any(
+            is_gone(context, leg.extent) or _is_leaving(context, leg)
+            for leg in _irreplaceable_legs(volume, change)
+        )
     ):
         drop_change(context, volume, segment)
+
+
+def _irreplaceable_legs(volume: Volume, change: LayoutChange) -> tuple[Leg, ...]:
+    """Returns the new legs. Once their journal exists, it is repaired like any mirror."""
+    journal = _journal_of(volume, change)
+    return change.legs if journal is None or journal.initialised else (*change.legs, *journal.legs)
 
 
 def _is_recorded(context: PlanningContext, segment: Segment) -> bool:
@@ -166,10 +215,33 @@ def _is_leaving(context: PlanningContext, leg: Leg) -> bool:
 
 
 def drop_change(context: PlanningContext, volume: Volume, segment: Segment) -> None:
-    """Releases the segment's second set of legs."""
-    for leg in () if segment.change is None else segment.change.legs:
-        context.release_extent(leg.extent)
+    """Releases the segment's second set of legs, with its journal."""
+    if segment.change is not None:
+        if journal := _journal_of(volume, segment.change):
+            _end_rebuilds(context, volume, journal.legs)
+        volume = release_legs(context, volume, segment.change.legs, segment.change.parity)
     _put_change(context, volume, segment, None)
+
+
+def begin_move(
+    context: PlanningContext, volume_id: VolumeId, index: int, *, farther_apart: bool = False
+) -> bool:
+    """Like `begin_change`, to move a leg of a segment with parity: its array has no spare place.
+
+    With `farther_apart`, the segment is copied only if it is then on more hosts or drives.
+    """
+    volume = context.records.volumes[volume_id]
+    segment = volume.segments[index]
+    if segment.change is not None:
+        return True
+    if farther_apart and not _is_busy(context, volume, segment):
+        placed = _places(context, volume, segment)
+        if placed is None:
+            return False
+        new = [context.location(context.records.disks[each.disk]) for each in placed.extents]
+        if separation(new) <= separation(context.locations(leg.extent for leg in segment.legs)):
+            return False
+    return begin_change(context, volume_id, index)
 
 
 def begin_change(context: PlanningContext, volume_id: VolumeId, index: int) -> bool:
@@ -184,24 +256,19 @@ def begin_change(context: PlanningContext, volume_id: VolumeId, index: int) -> b
         return True
     if not unwritten and _is_busy(context, volume, segment):
         return True
-    state = LegState.IN_SYNC if unwritten else LegState.REBUILDING
-    legs = _new_legs(context, volume, segment, state)
-    if legs is None:
+    placed = _places(context, volume, segment)
+    if placed is None:
         return False
+    volume, new = new_segment(context, volume, index, placed)
     if unwritten:
-        for leg in segment.legs:
-            context.release_extent(leg.extent)
-        after = msgspec.structs.replace(
-            segment, legs=legs, layout=None, initialised=not LAYOUTS[volume.layout].has_array
-        )
-        context.put_segment(context.records.volumes[volume_id], after)
+        after = msgspec.structs.replace(new, revision=segment.revision, map_bytes=segment.map_bytes)
+        context.put_segment(release_legs(context, volume, segment.legs, segment.parity), after)
         return True
-    change = LayoutChange(layout=volume.layout, legs=legs)
-    _put_change(context, context.records.volumes[volume_id], segment, change)
-    disks = [context.records.disk_of(leg.extent) for leg in legs]
-    where = ", ".join(disk_name(disk) for disk in disks if disk is not None)
+    change = LayoutChange(layout=volume.layout, legs=new.legs, parity=new.parity)
+    _put_change(context, volume, segment, _in_state(context, change, LegState.REBUILDING))
+    where = ", ".join(disk_name(context.records.disks[each.disk]) for each in placed.extents)
     message = (
-        f"volume {volume.name}, segment {index}: it is being copied to {where}, as {volume.layout}"
+        f"volume {volume.name}, segment {index}: it is being copied to {where}, as {_name(change)}"
     )
     context.event(Severity.INFO, "layout-changing", volume.id, message)
     return True
@@ -232,11 +299,14 @@ def new_legs_fit(context: PlanningContext, volume: Volume, segment: Segment) -> 
     return _places(context, volume, segment) is not None
 
 
-def _places(
-    context: PlanningContext, volume: Volume, segment: Segment
-) -> list[PlacedExtent] | None:
-    """Returns space for the segment's new legs, or None if they do not all fit."""
-    length_bytes = LAYOUTS[volume.layout].extent_length(segment.length_bytes, volume.copies)
+def _places(context: PlanningContext, volume: Volume, segment: Segment) -> PlacedSegment | None:
+    """Returns space for the segment's new legs and their journal, or None if not all fit."""
+    policy = placement_policy(context, volume.copies, volume.layout)
+    if policy.parity_legs:
+        journals = context.locations(leg.extent for each in volume.journals for leg in each.legs)
+        spaces = suitable(context, volume, context.free_spaces())
+        return place_segment(segment.length_bytes, spaces, policy, (each.disk for each in journals))
+    length_bytes = policy.leg_bytes(segment.length_bytes)
     places: list[PlacedExtent] = []
     for _ in range(volume.copies):
         others = [context.location(context.records.disks[each.disk]) for each in places]
@@ -246,22 +316,4 @@ def _places(
         if placed is None:
             return None
         places.append(placed)
-    return places
-
-
-def _new_legs(
-    context: PlanningContext, volume: Volume, segment: Segment, state: LegState
-) -> tuple[Leg, ...] | None:
-    """Returns legs on new extents, or None if they do not all fit."""
-    places = _places(context, volume, segment)
-    if places is None:
-        return None
-    return tuple(
-        Leg(
-            extent=context.new_extent(volume, segment.index, placed).id,
-            state=state,
-            since_s=context.wall_s,
-            transport=volume.transport,
-        )
-        for placed in places
-    )
+    return PlacedSegment(segment.length_bytes, tuple(places))

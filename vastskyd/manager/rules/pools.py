@@ -9,6 +9,7 @@ import msgspec
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_restarting
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_segments import new_segments
+from vastskyd.manager.state.placement import describe_legs
 from vastskyd.manager.state.pool_growth import (
     Extension,
     find_extension,
@@ -21,9 +22,9 @@ from vastskyd.manager.state.pools import (
     missing_space,
     pool_report,
     previous_versions,
-    with_metadata,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pools import Pool, PoolStep, Snapshot, StepKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.device_names import volume_device
@@ -102,7 +103,7 @@ def with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
     they do not fit."""
     pool = Pool(device=0, last=0)
     volume = msgspec.structs.replace(volume, pool=pool)
-    return _extended(context, volume, first_extension(context, volume)), pool
+    return with_extension(context, volume, first_extension(context, volume)), pool
 
 
 def follow_pools(context: PlanningContext) -> None:
@@ -147,19 +148,22 @@ def _extend(context: PlanningContext, volume: Volume, report: PoolReport) -> Non
         f"the pool of volume {volume.name} grows by {format_size(space.data_bytes)} of data space"
         f" and {format_size(space.metadata_bytes)} of metadata space"
     )
-    if extension.copies < volume.copies:
+    if not extension.is_complete(volume):
         absent = absent_nodes(context)
         if any(is_restarting(context, node) for node in absent):
             return
-        message += f", with {extension.copies} of {volume.copies} copies"
+        legs = f"{extension.copies} of {volume.copies} copies"
+        if LAYOUTS[volume.layout].parity_legs:
+            legs = describe_legs(extension.copies, LAYOUTS[extension.layout].parity_legs)
+        message += f", with {legs}"
         message += f" while {describe_absences(context, absent)}" if absent else ""
-    context.records.put(_extended(context, volume, extension))
+    context.records.put(with_extension(context, volume, extension))
     context.event(Severity.INFO, "pool-grown", volume.id, message)
 
 
-def _extended(context: PlanningContext, volume: Volume, extension: Extension) -> Volume:
-    segments = new_segments(context, volume, extension.placed)
-    growing = with_metadata(segments, extension.space.metadata_bytes)
+def with_extension(context: PlanningContext, volume: Volume, extension: Extension) -> Volume:
+    metadata_bytes = extension.space.metadata_bytes
+    volume, growing = new_segments(context, volume, extension.placed, metadata_bytes)
     return msgspec.structs.replace(volume, growing=growing, growing_to_bytes=volume.size_bytes)
 
 

@@ -14,7 +14,7 @@ from vastskyd.manager.rules.backup_schedule import start_due_backups
 from vastskyd.manager.rules.backup_snapshots import delete_backup_snapshots
 from vastskyd.manager.rules.backup_tasks import follow_backup_tasks
 from vastskyd.manager.rules.clones import follow_clones
-from vastskyd.manager.rules.copy_changes import change_copies
+from vastskyd.manager.rules.copy_changes import change_copies, described
 from vastskyd.manager.rules.detached_repair import repair_detached
 from vastskyd.manager.rules.disk_discovery import follow_candidates
 from vastskyd.manager.rules.disk_retirement import follow_retirements
@@ -33,9 +33,13 @@ from vastskyd.manager.rules.shares import attach_new_service, follow_shares
 from vastskyd.manager.rules.snapshot_schedule import make_due_snapshots
 from vastskyd.manager.rules.stores import follow_stores
 from vastskyd.manager.rules.transport_changes import change_transports
+from vastskyd.manager.rules.widening import widen_volumes
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
+from vastskyd.manager.state.new_segments import extent_bytes
 from vastskyd.model.cluster.jobs import JobKind, JobState
-from vastskyd.model.cluster.records import ExtentState, Severity, VolumeState
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.records import ExtentState, FailureDomain, Severity, Volume, VolumeState
+from vastskyd.model.units import format_size
 
 _ROUNDS_MAX = 50
 # How often conditions with a timer are checked.
@@ -116,16 +120,25 @@ def finish_creations(context: PlanningContext) -> None:
     for volume in context.volumes():
         if volume.state is not VolumeState.CREATING:
             continue
-        extents = [
-            context.records.extents.get(leg.extent) for s in volume.segments for leg in s.legs
-        ]
+        legs = (leg for segment in volume.active_segments() for leg in segment.legs)
+        extents = [context.records.extents.get(leg.extent) for leg in legs]
         if all(extent and extent.state is ExtentState.READY for extent in extents):
             context.records.put(msgspec.structs.replace(volume, state=VolumeState.AVAILABLE))
             for job in context.running_jobs(JobKind.CREATE, subject=volume.id):
-                context.end_job(job, f"volume {volume.name} created")
+                context.end_job(job, f"volume {volume.name} created{_parity_note(context, volume)}")
             message = f"volume {volume.name} is created"
             context.event(Severity.INFO, "volume-created", volume.id, message)
             attach_new_service(context, context.records.volumes[volume.id])
+
+
+def _parity_note(context: PlanningContext, volume: Volume) -> str:
+    parity_legs = LAYOUTS[volume.layout].parity_legs
+    if not parity_legs:
+        return ""
+    raw = format_size(extent_bytes(context, volume.active_segments()))
+    what = "host" if context.failure_domain is FailureDomain.HOST else "disk"
+    some = f"one {what}" if parity_legs == 1 else f"two {what}s"
+    return f": {described(volume)}, {raw} on disks; {some} may fail"
 
 
 _RULES_FOR_REPORTS: tuple[Callable[[PlanningContext], None], ...] = (
@@ -158,6 +171,7 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     migrate_legs,
     change_layouts,
     change_copies,
+    widen_volumes,
     change_transports,
     repair_detached,
     follow_retirements,

@@ -7,13 +7,15 @@ complete, the volume appears as `creating`, commands refuse it, and its device h
 import msgspec
 
 from vastskyd.manager.rules.attachment import begin_detach, fence_dead_head
+from vastskyd.manager.rules.copy_changes import described
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.pools import new_pool
 from vastskyd.manager.state.backups import tasks_of
 from vastskyd.manager.state.capacity import wanted_copies
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.geometry import count_domains, substitutes
 from vastskyd.manager.state.new_segments import new_segments, place_new
-from vastskyd.manager.state.pools import older_hosts, with_metadata
+from vastskyd.manager.state.pools import older_hosts
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
 from vastskyd.model.cluster.jobs import JobKind
@@ -43,15 +45,15 @@ def create_restored_volume(
     name = task.work.volume.name
     if context.records.volume_named(name) is not None:
         raise ExistsError(f"there is a volume {name} already", hint="choose another name")
-    copies, layout = wanted_copies(
-        original.size_bytes, task.copies or original.copies or 2, _layout(context, original)
-    )
+    copies, layout = _geometry(context, original, task.copies)
     thin = original.thin and not older_hosts(context)
     policy = placement_policy(context, copies, layout)
     try:
         placed, metadata_bytes = place_new(context, original.size_bytes, policy, thin=thin)
     except NoSpaceError as error:
         fewer = "" if copies == 1 else f"restore it with fewer than {copies} copies: --copies"
+        if policy.parity_legs:
+            fewer = "restore it as a mirror: --copies"
         hint = "; or ".join(filter(None, (error.hint, fewer)))
         raise NoSpaceError(error.message, hint=hint) from error
     volume = Volume(
@@ -68,7 +70,7 @@ def create_restored_volume(
         pool=new_pool() if thin else None,
         restoring=True,
     )
-    segments = with_metadata(new_segments(context, volume, placed), metadata_bytes)
+    volume, segments = new_segments(context, volume, placed, metadata_bytes)
     context.records.put(msgspec.structs.replace(volume, segments=segments))
     work = msgspec.structs.replace(
         task.work,
@@ -79,14 +81,25 @@ def create_restored_volume(
     context.records.put(msgspec.structs.replace(task, work=work, head=None, run=None, runs=0))
 
 
-def _layout(context: PlanningContext, original: BackedUpVolume) -> Layout:
-    """Returns the original's layout if it has redundancy and all online hosts support it."""
+def _geometry(
+    context: PlanningContext, original: BackedUpVolume, copies: int
+) -> tuple[int, Layout]:
+    """Returns the original's legs and layout, if all online hosts support them and `copies` is 0.
+    Parity adapts to the number of hosts, so that a smaller cluster can restore the backup."""
+    layout = next((each for each in Layout if each == original.layout), DEFAULT_LAYOUT)
     statuses = [context.node_status[node] for node in context.records.nodes]
-    for layout in Layout:
-        is_known = all(status.knows(layout) for status in statuses if status.online)
-        if layout == original.layout and LAYOUTS[layout].redundant and is_known:
-            return layout
-    return DEFAULT_LAYOUT
+    is_known = all(status.knows(layout) for status in statuses if status.online)
+    if (allowed := LAYOUTS[layout].legs) and not copies:
+        domains = max(1, count_domains(context, allowed[0], now=True))
+        copies, instead = next(
+            (legs, each)
+            for legs, each in substitutes(layout, original.copies, 1)
+            if legs <= domains and (is_known or each is not layout)
+        )
+        if instead is layout:
+            return copies, layout
+    wanted = layout if LAYOUTS[layout].mirrored and is_known else DEFAULT_LAYOUT
+    return wanted_copies(original.size_bytes, copies or original.copies or 2, wanted)
 
 
 def finish_restores(context: PlanningContext) -> None:
@@ -143,7 +156,20 @@ def _release(context: PlanningContext, volume: Volume, task: BackupTask) -> None
     context.records.delete(task)
     message = f"volume {volume.name} is {task.outcome}"
     context.event(Severity.INFO, "volume-restored", volume.id, message)
-    before = 0 if task.work.volume is None else task.work.volume.sector_bytes
+    original = task.work.volume
+    had_parity = original is not None and any(
+        each == original.layout and traits.parity_legs for each, traits in LAYOUTS.items()
+    )
+    if (
+        original
+        and had_parity
+        and (volume.layout, volume.copies) != (original.layout, original.copies)
+    ):
+        message += (
+            f"; it had {original.copies} legs of layout {original.layout} and now has"
+            f" {described(volume)}"
+        )
+    before = 0 if original is None else original.sector_bytes
     if before and volume.sector_bytes not in (0, before):
         message += (
             f"; it had {before}-byte sectors and now has {volume.sector_bytes}-byte sectors, so"

@@ -52,7 +52,8 @@ def _change(context: PlanningContext, volume: Volume, extents: frozenset[ExtentI
     if not extents:
         return
     segments = tuple(_changed(segment, extents, volume.transport) for segment in volume.segments)
-    context.records.put(msgspec.structs.replace(volume, segments=segments))
+    journals = tuple(_changed(journal, extents, volume.transport) for journal in volume.journals)
+    context.records.put(msgspec.structs.replace(volume, segments=segments, journals=journals))
 
 
 def _changed(segment: Segment, extents: frozenset[ExtentId], transport: Transport) -> Segment:
@@ -64,4 +65,4 @@ def _changed(segment: Segment, extents: frozenset[ExtentId], transport: Transpor
 
 
 def _legs(volume: Volume) -> tuple[Leg, ...]:
-    return tuple(leg for segment in volume.segments for leg in segment.legs)
+    return tuple(leg for segment in volume.active_segments() for leg in segment.legs)

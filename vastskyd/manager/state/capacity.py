@@ -46,10 +46,11 @@ def place_volume(
     if placed is None:
         error = no_space_error(size_bytes, largest_size(spaces, policy, size_bytes), spaces, policy)
         asked = exact_size(min(align_up(size_bytes), policy.size_max_bytes))
-        explain = (
-            f"`vastskyctl volume explain {asked} --copies {policy.copies}` shows the details for "
-            "each disk"
-        )
+        options = f"--copies {policy.copies}"
+        if policy.parity_legs:
+            layout = next(k for k, v in LAYOUTS.items() if v.parity_legs == policy.parity_legs)
+            options = f"--layout {layout} --legs {policy.copies}"
+        explain = f"`vastskyctl volume explain {asked} {options}` shows the details for each disk"
         raise NoSpaceError(error.message, hint=f"{error.hint}; {explain}")
     return placed
 
@@ -77,7 +78,8 @@ def largest_size(
     """Returns the largest size of a volume that fits now, rounded down to a few digits; 0 if none
     fits. `refused_bytes` is a size that is known not to fit."""
     groups = group_by_sector_size(spaces, policy)
-    most_bytes = max((group.free_bytes // policy.copies for group in groups), default=0)
+    free_bytes = max((group.free_bytes for group in groups), default=0)
+    most_bytes = free_bytes * policy.data_legs // policy.copies
     end_bytes = min(most_bytes, policy.size_max_bytes) // GRAIN_BYTES * GRAIN_BYTES + GRAIN_BYTES
     if refused_bytes is not None:
         end_bytes = min(end_bytes, align_up(refused_bytes))
@@ -139,7 +141,7 @@ def explain_volume(
             DiskShare(space.disk, 0, why_not_taken(size_bytes, space, policy)) for space in spaces
         ]
         return Explanation(error, largest_bytes, tuple(disks))
-    extents = [extent for segment in placed for extent in segment.extents]
+    extents = [extent for segment in placed for extent in segment.all_extents()]
     taken = dict.fromkeys((space.disk for space in spaces), 0)
     for extent in extents:
         taken[extent.disk] += extent.length_bytes
@@ -154,14 +156,18 @@ def explain_volume(
     )
 
 
-def wanted_copies(size_bytes: int, copies: int, layout: Layout) -> tuple[int, Layout]:
-    """Returns the number of copies and the layout of a new volume. One copy means the linear
-    layout, and the other way round."""
+def check_size(size_bytes: int) -> None:
     if size_bytes < VOLUME_MIN_BYTES:
         raise InvalidError(
             f"{format_size(size_bytes)} is too small for a volume",
             hint=f"ask for {format_size(VOLUME_MIN_BYTES)} or more",
         )
+
+
+def wanted_copies(size_bytes: int, copies: int, layout: Layout) -> tuple[int, Layout]:
+    """Returns the number of copies and the layout of a new volume without parity. One copy means
+    the linear layout, and the other way round."""
+    check_size(size_bytes)
     wanted = copies if LAYOUTS[layout].redundant else 1
     if not 1 <= wanted <= COPIES_MAX:
         raise InvalidError(

@@ -461,4 +461,5 @@ def placement_policy(context: PlanningContext, copies: int, layout: Layout) -> P
         context.failure_domain,
         with_array,
         context.records.partners,
+        LAYOUTS[layout].parity_legs,
     )

@@ -76,7 +76,7 @@ class SharedIds:
         put, extents = msgspec.structs.force_setattr, self._extents
         for volume in volumes:
             put(volume, "id", self._volumes.get(volume.id, volume.id))
-            for segment in volume.segments:
+            for segment in (*volume.segments, *volume.journals):
                 for leg in segment.legs:
                     if (extent := extents.get(leg.extent)) is not None:
                         put(leg, "extent", extent.id)

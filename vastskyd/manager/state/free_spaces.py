@@ -86,6 +86,7 @@ def _free_space(
         disk.clean,
         EXTENTS_MAX - len(extents),
         disk.slow,
+        is_ssd=disk.smart is not None and disk.smart.last.wear_percent is not None,
     )
 
 

@@ -24,7 +24,7 @@ class Indexes:
 
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
-    `store_parts` holds the volumes of each object store.
+    `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `single` counts the volumes with one copy, and `deletions` the deleted extents.
     """
 
@@ -40,6 +40,7 @@ class Indexes:
         self.named: dict[str, VolumeId] = {}
         self.online: frozenset[DiskId] = frozenset()
         self.scheduled: frozenset[VolumeId] = frozenset()
+        self.auto_legs: frozenset[VolumeId] = frozenset()
         self.deletions = 0
         self._names: list[str] | None = None
         self._numbers: set[int] = set()
@@ -66,7 +67,7 @@ class Indexes:
             disks_of[each.node].add(each.id)
             if each.state is DiskState.ONLINE:
                 online.add(each.id)
-        scheduled = set()
+        scheduled, auto_legs = set(), set()
         standby_for: dict[NodeId, set[VolumeId]] = defaultdict(set)
         for volume in volumes:
             if volume.copies == 1:
@@ -75,6 +76,8 @@ class Indexes:
                 standby_for[head].add(volume.id)
             if volume.schedule is not None or volume.backups:
                 scheduled.add(volume.id)
+            if volume.auto_legs:
+                auto_legs.add(volume.id)
             if volume.serving is not None:
                 made._follow_store(None, volume)
             made.named[volume.name] = volume.id
@@ -88,6 +91,7 @@ class Indexes:
         made.in_work = frozenset(in_work)
         made.online = frozenset(online)
         made.scheduled = frozenset(scheduled)
+        made.auto_legs = frozenset(auto_legs)
         return made
 
     def copy(self) -> "Indexes":
@@ -106,6 +110,7 @@ class Indexes:
         made._numbers = self._numbers
         made.online = self.online
         made.scheduled = self.scheduled
+        made.auto_legs = self.auto_legs
         made.deletions = self.deletions
         return made
 
@@ -140,7 +145,9 @@ class Indexes:
             case Disk():
                 _move(self.disks_of, _disk_at(old), _disk_at(new))
                 self._follow_state(old, new)
-            case Volume():
+            case Volume() as volume:
+                if (isinstance(new, Volume) and new.auto_legs) != (volume.id in self.auto_legs):
+                    self.auto_legs ^= {volume.id}
                 _move(self.attached_on, _volume_at(old), _volume_at(new))
                 self._follow_name(old, new)
                 self._follow_schedule(old, new)

@@ -1,6 +1,9 @@
-"""Places new segments and creates their records."""
+"""Places new segments and their journals, and creates their records."""
 
 from collections.abc import Callable, Iterable
+from itertools import chain
+
+import msgspec
 
 from vastskyd.manager.state.absences import (
     absence_hint,
@@ -11,6 +14,7 @@ from vastskyd.manager.state.absences import (
 )
 from vastskyd.manager.state.capacity import place_on_emptiest, place_volume
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.geometry import full_copies, with_own_layout
 from vastskyd.manager.state.placement import (
     POOL_SEGMENTS_MAX,
     SEGMENTS_MAX,
@@ -19,10 +23,12 @@ from vastskyd.manager.state.placement import (
     PlacementPolicy,
     find_places,
 )
-from vastskyd.manager.state.pools import STEP_MIN_BYTES, thin_data_bytes, thin_space
+from vastskyd.manager.state.pools import STEP_MIN_BYTES, thin_data_bytes, thin_space, with_metadata
 from vastskyd.manager.state.sector_sizes import can_hold, sector_bytes
+from vastskyd.manager.state.shortage import fewer_legs_hint
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Leg, LegState, Segment, Volume
+from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity
+from vastskyd.model.cluster.records import Layout, Leg, LegState, Segment, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.units import align_down, align_up, format_above, format_size
 
@@ -32,32 +38,89 @@ Placed = tuple[PlacedSegment, ...]
 _THIN_FACTOR = 8
 
 
-def new_segment(
+def _new_legs(
     context: PlanningContext, volume: Volume, index: int, placed: PlacedSegment
-) -> Segment:
-    """Returns a segment with new extents, which their hosts have yet to prepare."""
-    extents = [context.new_extent(volume, index, each) for each in placed.extents]
-    return Segment(
-        index=index,
-        length_bytes=placed.length_bytes,
-        legs=tuple(
-            Leg(
-                extent=extent.id,
-                state=LegState.IN_SYNC,
-                since_s=context.wall_s,
-                transport=volume.transport,
-            )
-            for extent in extents
-        ),
-        # Without an array there is nothing to create: the extent already reads as zeros.
-        initialised=not LAYOUTS[volume.layout].has_array,
+) -> tuple[Leg, ...]:
+    return tuple(
+        Leg(
+            extent=context.new_extent(volume, index, each).id,
+            state=LegState.IN_SYNC,
+            since_s=context.wall_s,
+            transport=volume.transport,
+        )
+        for each in placed.extents
     )
 
 
-def new_segments(context: PlanningContext, volume: Volume, placed: Placed) -> tuple[Segment, ...]:
-    """Returns the segments that follow the volume's present ones."""
-    numbered = enumerate(placed, start=len(volume.all_segments()))
-    return tuple(new_segment(context, volume, index, each) for index, each in numbered)
+def new_segment(
+    context: PlanningContext, volume: Volume, index: int, placed: PlacedSegment
+) -> tuple[Volume, Segment]:
+    """Returns a segment with new extents, which their hosts have yet to prepare, and the volume
+    with its journal. Neither is stored. Without a journal, it is mirrored for the time being if the
+    volume has parity."""
+    legs, layout, parity = _new_legs(context, volume, index, placed), volume.layout, None
+    count, parity_legs = len(legs), LAYOUTS[layout].parity_legs
+    if placed.journal is not None:
+        volume = _with_journal(context, volume, placed.journal)
+        parity = Parity(
+            data_legs=count - parity_legs, parity_legs=parity_legs, journal=volume.last_journal
+        )
+    elif parity_legs:
+        count, layout = full_copies(layout, count), Layout.RAID1
+    segment = Segment(
+        index=index,
+        length_bytes=placed.length_bytes,
+        legs=legs,
+        # Without an array there is nothing to create: the extent already reads as zeros.
+        initialised=not LAYOUTS[layout].has_array,
+        parity=parity,
+    )
+    return volume, with_own_layout(volume, segment, layout, count)
+
+
+def new_segments(
+    context: PlanningContext, volume: Volume, placed: Placed, metadata_bytes: int
+) -> tuple[Volume, tuple[Segment, ...]]:
+    """Returns the segments that follow the volume's present ones and start with this much thin
+    metadata, and the volume with their journals."""
+    segments = []
+    for index, each in enumerate(placed, start=len(volume.all_segments())):
+        volume, segment = new_segment(context, volume, index, each)
+        segments.append(segment)
+    return volume, with_metadata(tuple(segments), metadata_bytes)
+
+
+def _with_journal(context: PlanningContext, volume: Volume, placed: PlacedSegment) -> Volume:
+    """Indexes are used in turn, because a head may still have the arrays of a released one."""
+    used = {journal.index for journal in volume.journals}
+    later = range(max(volume.last_journal + 1, JOURNAL_INDEXES.start), JOURNAL_INDEXES.stop)
+    index = next(each for each in chain(later, JOURNAL_INDEXES) if each not in used)
+    journal = Segment(
+        index=index,
+        length_bytes=placed.length_bytes,
+        legs=_new_legs(context, volume, index, placed),
+        layout=Layout.RAID1,
+        copies=len(placed.extents),
+    )
+    return msgspec.structs.replace(volume, journals=(*volume.journals, journal), last_journal=index)
+
+
+def with_journals(volume: Volume, segments: Iterable[Segment]) -> tuple[Segment, ...]:
+    """Returns the segments, and then the journals of their present arrays."""
+    segments = tuple(segments)
+    wanted = {each.parity.journal for each in segments if each.parity is not None}
+    return (*segments, *(each for each in volume.journals if each.index in wanted))
+
+
+def release_legs(
+    context: PlanningContext, volume: Volume, legs: Iterable[Leg], parity: Parity | None
+) -> Volume:
+    """Releases the legs of an array and its journal. Returns the volume without that journal."""
+    gone = [each for each in volume.journals if parity and each.index == parity.journal]
+    for leg in chain(legs, *(journal.all_legs() for journal in gone)):
+        context.release_extent(leg.extent)
+    journals = tuple(each for each in volume.journals if each not in gone)
+    return msgspec.structs.replace(volume, journals=journals)
 
 
 def suitable(
@@ -76,9 +139,11 @@ def segments_max(volume: Volume) -> int:
     return SEGMENTS_MAX if volume.pool is None else POOL_SEGMENTS_MAX
 
 
-def place_more(context: PlanningContext, volume: Volume, size_bytes: int) -> tuple[Segment, ...]:
-    """Returns further segments of the volume for this much data, with all copies. Raises
-    NoSpaceError if they do not fit."""
+def place_more(
+    context: PlanningContext, volume: Volume, size_bytes: int, metadata_bytes: int
+) -> tuple[Volume, tuple[Segment, ...]]:
+    """Returns `new_segments` of this total size, with all legs. Raises NoSpaceError if they do not
+    fit."""
     policy = placement_policy(context, volume.copies, volume.layout)
     placed = _place(context, size_bytes, policy, lambda spaces: suitable(context, volume, spaces))
     count = len(volume.all_segments())
@@ -88,7 +153,7 @@ def place_more(context: PlanningContext, volume: Volume, size_bytes: int) -> tup
             f" more; the maximum is {segments_max(volume)}",
             hint="copy it to a new volume, which has as few as possible",
         )
-    return new_segments(context, volume, placed)
+    return new_segments(context, volume, placed, metadata_bytes)
 
 
 def place_new(
@@ -144,15 +209,17 @@ def _place(
         if not absent or not find_places(align_up(size_bytes), spaces + absent, policy):
             raise with_absences(context, error) from error
         nodes = absent_nodes(context)
-        copies = "1 copy" if policy.copies == 1 else f"{policy.copies} copies"
+        hint = absence_hint(context, nodes)
+        if policy.parity_legs and choose is list:
+            hint += fewer_legs_hint(policy, min(policy.copies - 1, len({s.node for s in spaces})))
         raise NoSpaceError(
-            f"cannot allocate {format_size(size_bytes)} in {copies} while"
+            f"cannot allocate {format_size(size_bytes)} in {policy.described} while"
             f" {describe_absences(context, nodes)}",
-            hint=absence_hint(context, nodes),
+            hint=hint,
         ) from error
 
 
 def extent_bytes(context: PlanningContext, segments: tuple[Segment, ...]) -> int:
     """Returns how much disk space the segments take."""
-    extents = context.records.extents
-    return sum(extents[leg.extent].length_bytes for each in segments for leg in each.legs)
+    extents = (context.records.extents.get(leg.extent) for each in segments for leg in each.legs)
+    return sum(extent.length_bytes for extent in extents if extent is not None)

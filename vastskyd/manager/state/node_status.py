@@ -131,6 +131,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
         Releases that support layout mirror also support layout changes.
         """
         changing = any(segment.layout or segment.change for segment in volume.segments)
+        if volume.journals and not self.knows_parity:
+            return False
         if volume.pool is not None and not self.knows_pools:
             return False
         if volume.pool is not None and volume.pool.thin_clones and not self.knows_thin_clones:
@@ -143,6 +145,10 @@ class NodeStatus(msgspec.Struct, frozen=True):
         Until the node has reported, an older release is assumed.
         """
         return layout in (BASIC_LAYOUTS if self.report is None else self.report.layouts)
+
+    @property
+    def knows_parity(self) -> bool:
+        return self.knows(Layout.RAID5)
 
     @property
     def knows_pools(self) -> bool:

@@ -8,6 +8,8 @@ hold two legs.
 As far as space allows, legs are on different hosts, racks and drives anyway, and not on slow disks.
 All disks of a volume have the same sector size: its device shows the largest one, and a file system
 made for smaller sectors would no longer mount.
+
+A segment with parity also gets a journal, which is mirrored and may share its disks.
 """
 
 import dataclasses
@@ -23,13 +25,17 @@ from vastskyd.model.cluster.records import FailureDomain
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.ondisk.disk_metadata import EXTENTS_MAX
 from vastskyd.model.segment_layout import extent_length
-from vastskyd.model.units import GRAIN_BYTES, SECTOR_BYTES
+from vastskyd.model.units import GRAIN_BYTES, MIB, SECTOR_BYTES, align_up
 
 SEGMENTS_MAX = 256
 POOL_SEGMENTS_MAX = 1024
 """The limit for a volume with a pool, which adds segments beyond SEGMENTS_MAX."""
 # Disks count as equally empty if they differ by at most this many extents of the new length.
 _SLACK_EXTENTS = 2
+
+_JOURNAL_MIN_BYTES = 8 * MIB
+_JOURNAL_MAX_BYTES = 64 * MIB
+_JOURNAL_SHARE = 16
 
 
 class Location(msgspec.Struct, frozen=True):
@@ -48,6 +54,12 @@ class Location(msgspec.Struct, frozen=True):
     def hardware(self) -> tuple[NodeId, str]:
         return self.node, self.drive or self.disk
 
+    def domain(self, domain: FailureDomain) -> str:
+        """Returns the name of the host or drive, which holds at most one leg of a segment."""
+        if domain is FailureDomain.HOST:
+            return self.node
+        return self.disk if self.is_file else " ".join(self.hardware)
+
     def is_separate_from(self, other: "Location", domain: FailureDomain) -> bool:
         if domain is FailureDomain.HOST:
             return self.node != other.node
@@ -64,13 +76,15 @@ def separation(locations: Collection[Location]) -> tuple[int, int]:
 class FreeSpace:
     """The free space of a disk. `free` and `clean` are sorted (start, end) ranges that do not
     touch; clean ones read as zeros. `extents_left` is how many more extents the disk's metadata can
-    describe. A `slow` disk delays every write to its volumes."""
+    describe. A `slow` disk delays every write to its volumes. `is_ssd` is set only if that is
+    known."""
 
     location: Location
     free: list[tuple[int, int]]
     clean: tuple[tuple[int, int], ...] = ()
     extents_left: int = EXTENTS_MAX
     slow: bool = False
+    is_ssd: bool = False
     # Calculated once, because they are compared far more often than they change.
     free_bytes: int = field(init=False)
     largest_bytes: int = field(init=False)
@@ -92,7 +106,9 @@ class FreeSpace:
         return self.location.node
 
     def copy(self) -> "FreeSpace":
-        return FreeSpace(self.location, list(self.free), self.clean, self.extents_left, self.slow)
+        return FreeSpace(
+            self.location, list(self.free), self.clean, self.extents_left, self.slow, self.is_ssd
+        )
 
     def take(self, length_bytes: int) -> "PlacedExtent":
         """Takes an extent from the smallest range that holds it, preferably a clean one."""
@@ -121,6 +137,28 @@ class PlacedExtent(msgspec.Struct, frozen=True):
 class PlacedSegment(msgspec.Struct, frozen=True):
     length_bytes: int
     extents: tuple[PlacedExtent, ...]
+    journal: "PlacedSegment | None" = None
+
+    def all_extents(self) -> tuple[PlacedExtent, ...]:
+        """Returns the extents, including the journal's."""
+        return self.extents if self.journal is None else (*self.extents, *self.journal.extents)
+
+
+def journal_length(data_bytes: int) -> int:
+    """Returns the length of the journal of a segment with this much data."""
+    share_bytes = align_up(data_bytes // _JOURNAL_SHARE)
+    return max(_JOURNAL_MIN_BYTES, min(share_bytes, _JOURNAL_MAX_BYTES))
+
+
+def describe_legs(legs: int, parity_legs: int = 0) -> str:
+    """Describes the legs of a segment.
+
+    >>> describe_legs(1), describe_legs(2), describe_legs(4, 1)
+    ('1 copy', '2 copies', '3+1 legs')
+    """
+    if parity_legs:
+        return f"{legs - parity_legs}+{parity_legs} legs"
+    return "1 copy" if legs == 1 else f"{legs} copies"
 
 
 def free_ranges(area: tuple[int, int], used: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
@@ -137,7 +175,7 @@ def free_ranges(area: tuple[int, int], used: Iterable[tuple[int, int]]) -> list[
 
 
 class PlacementPolicy(msgspec.Struct, frozen=True):
-    """The placement constraints of a volume, other than its size."""
+    """The placement constraints of a volume, other than its size. `copies` counts all legs."""
 
     copies: int
     segment_max_bytes: int
@@ -146,6 +184,27 @@ class PlacementPolicy(msgspec.Struct, frozen=True):
     partners: Callable[[DiskId], Mapping[DiskId, int]] | None = None
     """Returns how many segments each other disk has in common with this one. Disks with few are
     preferred, so that a lost disk can be copied from many others at once."""
+    parity_legs: int = 0
+
+    @property
+    def data_legs(self) -> int:
+        return self.copies - self.parity_legs if self.parity_legs else 1
+
+    @property
+    def journal_copies(self) -> int:
+        return self.parity_legs + 1 if self.parity_legs else 0
+
+    @property
+    def described(self) -> str:
+        return describe_legs(self.copies, self.parity_legs)
+
+    def leg_bytes(self, data_bytes: int) -> int:
+        """Returns the length of the extents of a segment with this much data."""
+        return extent_length(data_bytes, with_array=self.with_array, data_legs=self.data_legs)
+
+    def journal_bytes(self, data_bytes: int) -> int:
+        """Returns the length of the extents of that segment's journal."""
+        return extent_length(journal_length(data_bytes), with_array=True)
 
     @property
     def size_max_bytes(self) -> int:
@@ -155,7 +214,7 @@ class PlacementPolicy(msgspec.Struct, frozen=True):
     @property
     def overhead_bytes(self) -> int:
         """The bytes that each extent needs in addition to its data."""
-        return extent_length(0, with_array=self.with_array)
+        return self.leg_bytes(0)
 
 
 def find_places(
@@ -218,11 +277,15 @@ class DiskGroup:
     def may_hold(self, lengths: list[int]) -> bool:
         """Returns False if the segments cannot fit. This only counts free bytes and extents, which
         takes far less time than trying to place them."""
-        copies, count = self._policy.copies, len(lengths)
-        copy_bytes = sum(lengths) + count * self._policy.overhead_bytes
+        policy, copies, count = self._policy, self._policy.copies, len(lengths)
+        counted = Counter(lengths).items()
+        copy_bytes = sum(number * policy.leg_bytes(each) for each, number in counted)
+        journal_bytes = sum(number * policy.journal_bytes(each) for each, number in counted)
+        if sum(self._free) < copies * copy_bytes + policy.journal_copies * journal_bytes:
+            return False
         if sum(min(free, copy_bytes) for free in self._free) < copies * copy_bytes:
             return False
-        least_bytes = min(lengths) + self._policy.overhead_bytes
+        least_bytes = policy.leg_bytes(min(lengths))
         missing = copies * count
         for spaces in self._by_domain.values():
             missing -= min(count, sum(_extents(space, least_bytes) for space in spaces))
@@ -273,7 +336,7 @@ def _counts(size_bytes: int, segment_max_bytes: int) -> Iterator[int]:
 def smallest_extent(size_bytes: int, policy: PlacementPolicy) -> int:
     """Returns the length of an extent if the volume is cut into as many segments as allowed."""
     most = max(_counts(size_bytes, policy.segment_max_bytes), default=1)
-    return extent_length(min(_cut(size_bytes, most)), with_array=policy.with_array)
+    return policy.leg_bytes(min(_cut(size_bytes, most)))
 
 
 def _cut(size_bytes: int, count: int) -> list[int]:
@@ -282,16 +345,26 @@ def _cut(size_bytes: int, count: int) -> list[int]:
     return [(small + (index < longer)) * GRAIN_BYTES for index in range(count)]
 
 
+def place_segment(
+    length_bytes: int, spaces: list[FreeSpace], policy: PlacementPolicy, journals: Iterable[DiskId]
+) -> PlacedSegment | None:
+    """Returns space for one segment, or None. `journals` are the disks of the volume's journals."""
+    placed = _place_segments([length_bytes], spaces, policy, journals)
+    return None if placed is None else placed[0]
+
+
 def _place_segments(
-    lengths: list[int], spaces: list[FreeSpace], policy: PlacementPolicy
+    lengths: list[int],
+    spaces: list[FreeSpace],
+    policy: PlacementPolicy,
+    journals: Iterable[DiskId] = (),
 ) -> tuple[PlacedSegment, ...] | None:
     placer = _Placer(spaces, policy)
-    placed = []
+    placed, hosts = [], []
     for length_bytes in lengths:
         locations: list[Location] = []
-        extents = []
+        extents, need_bytes = [], policy.leg_bytes(length_bytes)
         for _ in range(policy.copies):
-            need_bytes = extent_length(length_bytes, with_array=policy.with_array)
             space = placer.choose(need_bytes, locations)
             if space is None:
                 return None
@@ -299,6 +372,14 @@ def _place_segments(
             extents.append(placer.take(space, need_bytes))
         placer.add_segment(locations)
         placed.append(PlacedSegment(length_bytes, tuple(extents)))
+        hosts.append([location.node for location in locations])
+    # Journals come last, so that they fill the gaps instead of splitting large ranges.
+    load = Counter(journals)
+    for index, near in enumerate(hosts if policy.parity_legs else ()):
+        journal = placer.place_journal(lengths[index], near, load)
+        if journal is None:
+            return None
+        placed[index] = msgspec.structs.replace(placed[index], journal=journal)
     return tuple(placed)
 
 
@@ -316,6 +397,7 @@ class _Placer:
         self._spaces: dict[NodeId, list[FreeSpace]] = {}
         for space in spaces:
             self._spaces.setdefault(space.node, []).append(space)
+        self._with_ssd = [n for n, some in self._spaces.items() if any(s.is_ssd for s in some)]
         self._length_bytes = 0
         self._best: dict[NodeId, _Best | None] = {}
         self._partners: dict[DiskId, Counter[DiskId]] = {}
@@ -338,6 +420,40 @@ class _Placer:
         here = [space for node in nodes for space in self._spaces[node]]
         domain = self._policy.failure_domain
         return _choose(length_bytes, here, others, domain, load, slack_bytes)
+
+    def place_journal(
+        self, data_bytes: int, near: list[NodeId], load: Counter[DiskId]
+    ) -> PlacedSegment | None:
+        """Takes space for the journal of a segment on the nodes `near`, and adds it to `load`."""
+        need_bytes = self._policy.journal_bytes(data_bytes)
+        locations: list[Location] = []
+        extents = []
+        for _ in range(self._policy.journal_copies):
+            space = self._choose_for_journal(need_bytes, locations, near, load)
+            if space is None:
+                return None
+            load[space.disk] += 1
+            locations.append(space.location)
+            extents.append(self.take(space, need_bytes))
+        return PlacedSegment(journal_length(data_bytes), tuple(extents))
+
+    def _choose_for_journal(
+        self, length_bytes: int, others: list[Location], near: list[NodeId], load: Counter[DiskId]
+    ) -> FreeSpace | None:
+        """Every write passes through the journal. So this prefers SSDs, then the segment's own
+        nodes, on which it depends anyway, and then the disk with the fewest journals."""
+        taken, domain = {location.node for location in others}, self._policy.failure_domain
+        for nodes, only_ssd in ((near, True), (self._with_ssd, True), (near, False)):
+            some = [
+                space
+                for node in dict.fromkeys(nodes)
+                for space in self._spaces[node]
+                if node not in taken and not space.slow and (space.is_ssd or not only_ssd)
+            ]
+            any_bytes = max((space.free_bytes for space in some), default=0)
+            if space := _choose(length_bytes, some, others, domain, load, any_bytes):
+                return space
+        return self.choose(length_bytes, others)
 
     def _least_loaded_beside(
         self, best: FreeSpace, load: Mapping[DiskId, int], slack_bytes: int

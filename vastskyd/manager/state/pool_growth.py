@@ -3,6 +3,9 @@
 Writes wait while a pool is full. So while a host is unreachable or in maintenance, a pool gets
 segments with fewer copies, and the missing legs are added later (rules/copy_changes.py). Full disks
 alone never make a volume less redundant than it is.
+
+An array with parity is created with all its legs. So with too few hosts, a volume with parity gets
+narrower or mirrored segments, which are converted later (rules/layout_changes.py).
 """
 
 from collections.abc import Iterator
@@ -19,6 +22,7 @@ from vastskyd.manager.state.absences import (
     with_absences,
 )
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.geometry import full_copies, substitutes
 from vastskyd.manager.state.new_segments import Placed, segments_max, suitable
 from vastskyd.manager.state.placement import FreeSpace, find_places
 from vastskyd.manager.state.pools import (
@@ -36,7 +40,7 @@ from vastskyd.model.cluster.pools import (
     snapshot_obstacle,
     tree_bytes,
 )
-from vastskyd.model.cluster.records import DiskState, Leg, Volume
+from vastskyd.model.cluster.records import DiskState, Layout, Leg, Volume
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.units import MIB, align_down, format_size
@@ -51,18 +55,25 @@ class Extension(msgspec.Struct, frozen=True):
 
     space: PoolSpace
     copies: int
+    layout: Layout
     placed: Placed
+
+    def is_complete(self, volume: Volume) -> bool:
+        """Returns whether the segments have the volume's geometry."""
+        return (self.copies, self.layout) == (volume.copies, volume.layout)
 
 
 def usable_copies(context: PlanningContext, volume: Volume) -> int:
     """Returns how many copies the volume's weakest segment has on disks that take new extents; at
-    least 1. New segments with that many copies do not make the volume less redundant."""
+    least 1. New segments with that many copies do not make the volume less redundant. With
+    parity, the data legs count as one copy."""
     counts = [
         sum(_is_usable(context, leg) for leg in segment.legs)
+        - (segment.parity.data_legs - 1 if segment.parity else 0)
         for segment in volume.segments
         if segment.layout is None
     ]
-    return max(1, min([volume.copies, *counts]))
+    return max(1, min([full_copies(volume.layout, volume.copies), *counts]))
 
 
 def _is_usable(context: PlanningContext, leg: Leg) -> bool:
@@ -82,7 +93,7 @@ def first_extension(context: PlanningContext, volume: Volume) -> Extension:
     if found := _find(context, volume, [space], spaces, usable_copies(context, volume)):
         # A restart of a daemon or of the manager is no reason to start with fewer copies.
         restarting = [node for node in absent_nodes(context) if is_restarting(context, node)]
-        if restarting and found.copies < volume.copies:
+        if restarting and not found.is_complete(volume):
             raise NoSpaceError(
                 f"the first snapshot of volume {volume.name} cannot get all its copies:"
                 f" {describe_absences(context, restarting)}, and may only be restarting",
@@ -90,6 +101,8 @@ def first_extension(context: PlanningContext, volume: Volume) -> Extension:
             )
         return found
     where = "a disk" if volume.copies == 1 else f"each of {volume.copies} separate disks"
+    if (policy := placement_policy(context, volume.copies, volume.layout)).parity_legs:
+        where = f"{policy.described} with a journal"
     needs = f"the first snapshot of volume {volume.name} needs {format_size(space.total_bytes)}"
     if _fits_with_absent(context, volume, [space], spaces):
         nodes = absent_nodes(context)
@@ -153,12 +166,12 @@ def _find(
     copies_min: int,
 ) -> Extension | None:
     segments_left = segments_max(volume) - len(volume.segments)
-    for copies in range(volume.copies, copies_min - 1, -1):
-        policy = placement_policy(context, copies, volume.layout)
+    for copies, layout in substitutes(volume.layout, volume.copies, copies_min):
+        policy = placement_policy(context, copies, layout)
         for space in sizes:
             placed = find_places(space.total_bytes, spaces, policy)
             if placed and len(placed) <= segments_left:
-                return Extension(space, copies, placed)
+                return Extension(space, copies, layout, placed)
     return None
 
 
@@ -167,7 +180,8 @@ def _fits_with_absent(
 ) -> bool:
     """Returns whether all copies would fit if no host were unreachable or in maintenance."""
     absent = suitable(context, volume, absent_spaces(context))
-    return bool(absent and _find(context, volume, sizes[-1:], spaces + absent, volume.copies))
+    copies = full_copies(volume.layout, volume.copies)
+    return bool(absent and _find(context, volume, sizes[-1:], spaces + absent, copies))
 
 
 # --- explanations -------------------------------------------------------------------------

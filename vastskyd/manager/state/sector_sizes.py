@@ -18,6 +18,7 @@ from vastskyd.manager.state.placement import (
     place_leg,
 )
 from vastskyd.model.cluster.layouts import leg_length
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Disk,
     DiskState,
@@ -35,7 +36,7 @@ _TRIED_DISKS = 10
 
 def common_sector_bytes(context: PlanningContext, placed: Iterable[PlacedSegment]) -> int:
     """Returns the sector size of a new volume; 0 if a host does not report it."""
-    disks = {extent.disk for segment in placed for extent in segment.extents}
+    disks = {extent.disk for segment in placed for extent in segment.all_extents()}
     return min(context.records.disks[disk].sector_bytes for disk in disks)
 
 
@@ -162,7 +163,8 @@ def _allowed_sizes(context: PlanningContext, volume: Volume) -> list[int]:
 def can_hold(context: PlanningContext, space: FreeSpace, volume: Volume) -> bool:
     status = context.node_status[space.location.node]
     pools = volume.pool is None or status.knows_pools
-    return pools and status.knows(volume.layout) and status.serves(volume.transport)
+    parity = not volume.journals or status.knows_parity
+    return pools and parity and status.knows(volume.layout) and status.serves(volume.transport)
 
 
 def place_replacement(
@@ -176,6 +178,10 @@ def place_replacement(
     """Returns space for a leg that replaces the lost one, or None."""
     others = context.locations(leg.extent for leg in segment.legs if leg.extent != lost)
     length_bytes = leg_length(volume, segment)
+    if is_journal(segment.index) and (ssds := [space for space in spaces if space.is_ssd]):
+        apart = FailureDomain.HOST
+        if placed := place_matching_leg(context, volume, length_bytes, ssds, others, apart):
+            return placed
     return place_matching_leg(
         context, volume, length_bytes, spaces, others, context.failure_domain, rebuilds
     )

@@ -30,11 +30,10 @@ def no_space_error(
     size_bytes: int, largest_bytes: int, spaces: list[FreeSpace], policy: PlacementPolicy
 ) -> NoSpaceError:
     """Returns the error for a volume of which only `largest_bytes` would fit."""
-    copies = "1 copy" if policy.copies == 1 else f"{policy.copies} copies"
     largest = format_largest_size(largest_bytes)
     fits = f": the largest that fits now is {largest};" if largest_bytes else ", nor for less:"
     less = f"ask for {largest} or less" if largest_bytes else "delete volumes"
-    less += ", or ask for fewer copies" if policy.copies > 1 else ""
+    less += fewer_legs_hint(policy, policy.copies - 1)
     if size_bytes > policy.size_max_bytes:
         return _too_large(size_bytes, largest_bytes, less, policy)
     size_bytes = align_up(size_bytes)
@@ -50,9 +49,23 @@ def no_space_error(
         reason = _shortage(size_bytes, there, by_domain, policy)
     size = format_above(size_bytes, largest_bytes)
     return NoSpaceError(
-        f"not enough space for {size} in {copies}{fits} {reason}",
+        f"not enough space for {size} in {policy.described}{fits} {reason}",
         hint=f"enrol more disks {_CANDIDATES}, or {less}",
     )
+
+
+def fewer_legs_hint(policy: PlacementPolicy, domains: int) -> str:
+    """Returns the end of a hint: what can be stored on this many hosts or drives."""
+    if not policy.parity_legs:
+        return ", or ask for fewer copies" if policy.copies > 1 else ""
+    if domains > 2 * policy.parity_legs:
+        return f", or ask for --legs {domains}"
+    return ", or use --layout raid5" if domains > 2 else ", or use --layout raid1"
+
+
+def _share(policy: PlacementPolicy) -> str:
+    """Names what one host stores of a volume."""
+    return "leg" if policy.parity_legs else "copy"
 
 
 def format_largest_size(size_bytes: int) -> str:
@@ -83,8 +96,7 @@ def _free_by_domain(spaces: list[FreeSpace], policy: PlacementPolicy) -> dict[st
     """Returns the free bytes of each host, or of each drive if copies may share a host."""
     free: dict[str, int] = {}
     for space in spaces:
-        drive = space.disk if space.location.is_file else " ".join(space.location.hardware)
-        domain = space.node if policy.failure_domain is FailureDomain.HOST else drive
+        domain = space.location.domain(policy.failure_domain)
         free[domain] = free.get(domain, 0) + (space.free_bytes if space.largest_bytes else 0)
     return free
 
@@ -104,8 +116,8 @@ def _too_few(
     if policy.copies == 1:
         needs, hint = "1 copy needs a disk with free space", "enrol a disk"
     else:
-        needs = f"{policy.copies} copies need {where}"
-    hint += f" {_CANDIDATES}" + (", or ask for fewer copies" if policy.copies > 1 else "")
+        needs = f"{policy.described} need {where}"
+    hint += f" {_CANDIDATES}{fewer_legs_hint(policy, free)}"
     if (
         policy.failure_domain is FailureDomain.HOST
         and sum(space.largest_bytes > 0 for space in spaces) >= policy.copies
@@ -132,9 +144,15 @@ def _shortage(
 ) -> str:
     """Returns what is missing although enough hosts or drives have free space."""
     total_bytes = sum(by_domain.values())
-    copy_bytes = size_bytes + policy.overhead_bytes
+    copy_bytes, each = policy.leg_bytes(size_bytes), f"each {_share(policy)}"
     if sum(min(free, copy_bytes) for free in by_domain.values()) >= copy_bytes * policy.copies:
         pieces = sum(len(space.free) for space in spaces if space.largest_bytes)
+        if policy.parity_legs:
+            journal = format_size(policy.journal_bytes(min(size_bytes, policy.segment_max_bytes)))
+            return (
+                f"{format_size(total_bytes)} are free in {pieces} pieces, and each segment also"
+                f" needs {policy.journal_copies} copies of a journal of {journal}"
+            )
         return (
             f"{format_size(total_bytes)} are free in {pieces} pieces, and each extent needs"
             f" {format_size(policy.overhead_bytes)} more than its data"
@@ -147,11 +165,11 @@ def _shortage(
     if policy.failure_domain is not FailureDomain.HOST:
         enough = len(by_domain) - len(short)
         drives = len(by_domain)
-        return f"each copy needs {needed} on a separate drive, and {enough} of {drives} have it"
+        return f"{each} needs {needed} on a separate drive, and {enough} of {drives} have it"
     some = [f"{format_size(free)} on {domain}" for free, domain in short if free]
     partly_free = f"there are only {join_names(some, 'too little on ')}" if some else ""
     reasons = " and ".join(filter(None, (_full(by_domain), partly_free)))
-    return f"each copy needs {needed} on a separate host, and {reasons}"
+    return f"{each} needs {needed} on a separate host, and {reasons}"
 
 
 def _fits_on_any_sectors(size_bytes: int, spaces: list[FreeSpace], policy: PlacementPolicy) -> bool:
@@ -204,13 +222,13 @@ def why_not_taken(size_bytes: int, space: FreeSpace, policy: PlacementPolicy) ->
     least_bytes = smallest_extent(size_bytes, policy)
     if space.largest_bytes < least_bytes:
         return _too_small(space, least_bytes)
-    copy_bytes = size_bytes + policy.overhead_bytes
+    copy_bytes, share = policy.leg_bytes(size_bytes), _share(policy)
     if space.largest_bytes >= copy_bytes:
-        return "has space for a whole copy; other disks lack it"
+        return f"has space for a whole {share}; other disks lack it"
     free = format_size(space.free_bytes)
     if space.free_bytes >= copy_bytes:
         return f"has {free} free, in pieces of at most {format_size(space.largest_bytes)}"
-    return f"has {free} free, and a copy needs {format_above(copy_bytes, space.free_bytes)}"
+    return f"has {free} free, and a {share} needs {format_above(copy_bytes, space.free_bytes)}"
 
 
 def _too_small(space: FreeSpace, least_bytes: int) -> str:
