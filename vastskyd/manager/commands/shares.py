@@ -52,6 +52,8 @@ def create_share(context: PlanningContext, request: requests.CreateShare) -> Job
         layout=request.layout,
         transport=request.transport,
         thin=request.thin,
+        legs=request.legs,
+        auto_legs=request.auto_legs,
     )
     creation = create_volume(context, new_volume)
     volume = context.records.volume(creation.subject)

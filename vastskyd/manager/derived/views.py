@@ -28,8 +28,9 @@ from vastskyd.manager.rules.maintenance import (
     maintenance_note,
     maintenance_notes,
 )
-from vastskyd.manager.state.capacity import explain_volume, wanted_copies
+from vastskyd.manager.state.capacity import explain_volume
 from vastskyd.manager.state.context import PlanningContext, names_of, node_paths, placement_policy
+from vastskyd.manager.state.geometry import wanted_geometry
 from vastskyd.manager.state.placement import FreeSpace
 from vastskyd.manager.state.shortage import format_largest_size
 from vastskyd.model.api.disk_view import CANDIDATE, candidate_view, disk_message, smart_view
@@ -378,7 +379,9 @@ def _ids_of(context: PlanningContext, subject: str) -> set[str]:
 
 
 def explain_placement(context: PlanningContext, request: ExplainPlacement) -> Placement:
-    copies, layout = wanted_copies(request.size_bytes, request.copies, request.layout)
+    copies, layout = wanted_geometry(
+        context, request.size_bytes, request.copies, request.layout, request.legs
+    )
     spaces = {space.disk: space for space in context.free_spaces()}
     policy = placement_policy(context, copies, layout)
     found = explain_volume(request.size_bytes, list(spaces.values()), policy)
@@ -387,8 +390,7 @@ def explain_placement(context: PlanningContext, request: ExplainPlacement) -> Pl
         _verdict(disk, spaces.get(disk.id), *answers.get(disk.id, (0, _unusable(context, disk))))
         for disk in sorted(context.records.disks.values(), key=lambda disk: (disk.node, disk.path))
     ]
-    counted = "1 copy" if copies == 1 else f"{copies} copies"
-    what = f"{format_size(align_up(request.size_bytes))} in {counted}"
+    what = f"{format_size(align_up(request.size_bytes))} in {policy.described}"
     largest = format_largest_size(found.largest_bytes)
     fits = f"{what} fit; the largest that fits now is {largest}"
     return Placement(

@@ -192,7 +192,8 @@ class PlacementPolicy(msgspec.Struct, frozen=True):
 
     @property
     def journal_copies(self) -> int:
-        return self.parity_legs + 1 if self.parity_legs else 0
+        """The fewest that leave a recovery quorum after as many failures as the parity allows."""
+        return 2 * self.parity_legs
 
     @property
     def described(self) -> str:

@@ -1,0 +1,176 @@
+"""Tests where volumes with parity are placed, and which requests are refused."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from tests.sim.cluster import SimCluster
+from tests.sim.parity import create_parity, hosts_of, parity_cluster
+from tests.sim.shapes import converged, simulate
+from tests.tiers import long_except
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout, Role
+from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, VastskyError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.units import MIB
+
+RAID1, RAID5, RAID6 = Layout.RAID1, Layout.RAID5, Layout.RAID6
+
+
+def check_geometry(cluster: SimCluster, layout: Layout, legs: int, name: str = "v") -> None:
+    """Checks that all segments have this geometry, and that no journal is missing or left over."""
+    volume = cluster.state_of(name)
+    assert (volume.layout, volume.copies) == (layout, legs)
+    parity_legs = {RAID5: 1, RAID6: 2}.get(layout, 0)
+    for segment in volume.segments:
+        assert (segment.layout, segment.change, segment.copies) == (None, None, 0)
+        assert len(set(hosts_of(cluster, segment))) == len(segment.legs) == legs
+        found = segment.parity and (segment.parity.data_legs, segment.parity.parity_legs)
+        assert found == ((legs - parity_legs, parity_legs) if parity_legs else None)
+    named = sorted(each.parity.journal for each in volume.segments if each.parity)
+    assert sorted(journal.index for journal in volume.journals) == named
+    for journal in volume.journals:
+        assert len(set(hosts_of(cluster, journal))) == journal.copies == 2 * parity_legs
+
+
+def new(layout: Layout = RAID5, size_bytes: int = 16 * MIB, **fields: Any) -> requests.CreateVolume:
+    return requests.CreateVolume(name="w", size_bytes=size_bytes, layout=layout, **fields)
+
+
+def to(layout: Layout, **fields: Any) -> requests.SetLayout:
+    return requests.SetLayout(volume="v", layout=layout, **fields)
+
+
+async def refusal(
+    cluster: SimCluster, request: requests.ChangeRequest, kind: type[VastskyError] = NoSpaceError
+) -> str:
+    with pytest.raises(kind) as raised:
+        await cluster.ask(request)
+    return f"{raised.value.message}; {raised.value.hint}"
+
+
+@pytest.mark.parametrize(
+    ("hosts", "layout", "legs"),
+    long_except([(3, RAID5, 3), (9, RAID5, 8), (5, RAID6, 5), (11, RAID6, 10)], (5, RAID6, 5)),
+)
+def test_a_new_volume_uses_all_hosts(hosts: int, layout: Layout, legs: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        job = await cluster.do(new(layout, 32 * MIB))
+        check_geometry(cluster, layout, legs, "w")
+        extents = cluster.state().extents.values()
+        assert job.total_bytes == sum(extent.length_bytes for extent in extents)
+        assert f"legs of layout {layout}, {job.total_bytes / MIB} MiB on disks" in job.message
+        await cluster.delete("w")
+        await cluster.nothing_left()
+
+    simulate(body, lambda: parity_cluster(1, hosts))
+
+
+def test_contradictory_options_are_refused() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster)
+        for request, words in (
+            (new(copies=3), "use --legs with 3 to 8 in place of --copies"),
+            (new(RAID1, legs=3), "use --copies, or --layout raid5"),
+            (new(RAID1, auto_legs=True), "use --copies, or --layout raid5"),
+            (new(legs=3, auto_legs=True), "both fixed and automatic"),
+            (new(legs=2), "ask for 3 to 8"),
+            (new(legs=-1), "ask for 3 to 8"),
+            (new(RAID6, legs=11), "ask for 5 to 10"),
+            (new(size_bytes=MIB), "too small"),
+            (to(RAID5, copies=2), "in place of --copies"),
+            (to(RAID1, legs=3), "use --copies"),
+            (to(RAID6, legs=4), "ask for 5 to 10"),
+        ):
+            assert words in await refusal(cluster, request, InvalidError)
+        more = requests.SetCopies(volume="v", copies=2)
+        assert "--layout raid1 --copies 2" in await refusal(cluster, more, ConflictError)
+        assert "has 2+1 legs" in await refusal(cluster, to(Layout.LINEAR), ConflictError)
+        check_geometry(cluster, RAID5, 3)
+
+    simulate(body, parity_cluster)
+
+
+def test_refusals_name_the_missing_hosts() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster, legs=3)
+        said = await refusal(cluster, new(RAID6))
+        assert "3+2 legs need disks with free space on 5 storage nodes; 4 have any" in said
+        assert "use --layout raid5" in said
+        assert "ask for --legs 4" in await refusal(cluster, new(legs=6))
+        assert "4+1 legs need 5 storage hosts, and 4 have" in await refusal(
+            cluster, to(RAID5, legs=5)
+        )
+        await cluster.do(requests.MaintainNode(node=NodeId("n4"), for_s=600))
+        said = await refusal(cluster, new())
+        assert "in 3+1 legs while n4 is in maintenance" in said
+        assert "node resume n4`, or ask for --legs 3" in said
+        assert "n4 is in maintenance" in await refusal(cluster, to(RAID5, legs=4))
+        cluster.world.power_cut("n3")
+        await asyncio.sleep(10)
+        said = await refusal(cluster, new(legs=3))
+        assert "n3 is unreachable" in said
+        assert "use --layout raid1" in said
+
+    simulate(body, lambda: parity_cluster(2, 4))
+
+
+def test_the_largest_size_of_a_refusal_fits() -> None:
+    async def body(cluster: SimCluster) -> None:
+        said = await refusal(cluster, new(size_bytes=400 * MIB))
+        assert "each leg needs 205.0 MiB on a separate host" in said
+        assert "volume explain 400M --layout raid5 --legs 3" in said
+        explain = requests.ExplainPlacement(size_bytes=400 * MIB, layout=RAID5)
+        largest_bytes = (await cluster.ask(explain)).largest_bytes
+        assert "journal" in await refusal(cluster, new(size_bytes=largest_bytes + MIB))
+        await cluster.do(new(size_bytes=largest_bytes))
+        check_geometry(cluster, RAID5, 3, "w")
+
+    simulate(body, lambda: parity_cluster(3, disk_bytes=128 * MIB))
+
+
+def test_a_small_host_gets_no_leg_unless_it_is_requested() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster, size_bytes=160 * MIB, auto_legs=True)
+        await cluster.join("n4", Role.STORAGE, disks=1, disk_bytes=64 * MIB)
+        await asyncio.sleep(5)
+        check_geometry(cluster, RAID5, 3)
+        said = await refusal(cluster, to(RAID5, legs=4))
+        assert "it needs 100.0 MiB on each of 4 storage hosts" in said
+        assert "MiB on n4" in said
+        await cluster.do(new(size_bytes=160 * MIB, auto_legs=True))
+        check_geometry(cluster, RAID5, 3, "w")
+
+    simulate(body, lambda: parity_cluster(4, disk_bytes=768 * MIB))
+
+
+def test_a_single_host_spreads_the_legs_over_its_disks() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster)
+        state, volume = cluster.state(), cluster.state_of("v")
+        disks = [
+            {state.extents[leg.extent].disk for leg in s.legs} for s in volume.active_segments()
+        ]
+        assert list(map(len, disks)) == [4, 2]
+
+    simulate(body, lambda: converged(5, 1, disks=4))
+
+
+def test_a_volume_that_was_never_attached_is_converted_at_once() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create(size_bytes=32 * MIB)
+        for request, legs in (
+            (to(RAID5), 5),
+            (to(RAID5, legs=3), 3),
+            (to(RAID6), 5),
+            (to(RAID1), 3),
+            (to(RAID5, legs=4), 4),
+            (to(Layout.LINEAR, copies=1), 1),
+        ):
+            await cluster.do(request, 10)
+            check_geometry(cluster, request.layout, legs)
+        await cluster.delete()
+        await cluster.nothing_left()
+
+    simulate(body, lambda: parity_cluster(6, 5))
