@@ -46,7 +46,7 @@ class Bench:
         legs = self.paths(*self.legs)
         await self._use(await self.md.create_parity(UUID, "a", legs, journal, self.geometry))
 
-    async def reboot(self, *legs: int, **options: bool) -> None:
+    async def reboot(self, *legs: int, force: bool = False) -> None:
         self.world.power_cut("h")
         self.world.power_on("h")
         for media in self.host.media:
@@ -55,7 +55,7 @@ class Bench:
         journal = await self.md.assemble(JOURNAL_UUID, "j", self.paths(-1))
         await self.md.make_writable(journal)
         paths = self.paths(*legs)
-        await self._use(await self.md.assemble_parity(UUID, "a", paths, journal, **options))
+        await self._use(await self.md.assemble_parity(UUID, "a", paths, journal, force=force))
 
     async def _use(self, device: str) -> None:
         array = self.host.kernel.find(device)
@@ -147,7 +147,9 @@ def test_only_the_journal_closes_the_write_hole(keeps_records: bool) -> None:
     async def test(bench: Bench) -> None:
         await bench.write(1, 5)
         await bench.tear_write(0, 6)
-        await bench.reboot(0, 2, discard_journal=not keeps_records)
+        if not keeps_records:
+            bench.host.media[-1].clear(DATA_GRAIN, JOURNAL_BYTES // MIB)
+        await bench.reboot(0, 2)
         assert (await bench.read(0, 1) == [6, 5]) is keeps_records
         assert (await bench.read(1) == [5]) is keeps_records
 
@@ -186,7 +188,7 @@ def test_md_fails_one_leg_too_many_and_remembers_it() -> None:
         await bench.array.flush_supers()
         with pytest.raises(ConflictError):
             await bench.reboot(*bench.legs)
-        await bench.reboot(*bench.legs, whole_set=True)
+        await bench.reboot(*bench.legs, force=True)
         assert [member.slot for member in bench.array.members] == [0, 1]
 
     on_bench(test)
@@ -196,7 +198,7 @@ def test_stale_and_partly_rebuilt_legs_are_left_out() -> None:
     async def test(bench: Bench) -> None:
         await bench.drop(2)
         with pytest.raises(ConflictError):
-            await bench.reboot(1, 2)
+            await bench.reboot(1, 2, force=True)
         await bench.reboot(*bench.legs)
         await bench.md.add(bench.array.path, *bench.paths(2), fresh=False)
         await bench.array.flush_supers()

@@ -214,6 +214,7 @@ class KernelState:
         self.contents = contents
         self.dead = False
         self.udev_is_stopped = False
+        self.has_raid456 = True
         # The share of time that dm-mirror may spend copying.
         self.copy_percent = 100
         # The served volumes by id, with the steps and the clients of each.

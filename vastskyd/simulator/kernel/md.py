@@ -146,7 +146,9 @@ class FakeMd:
                     await self._stop(array)
 
     async def _assemble(self, uuid: str, name: str, blocks: list[Block]) -> str:
-        found = await find_legs(uuid, name, blocks)
+        found = await find_legs(uuid, blocks)
+        if not found:
+            raise DeviceError(f"{name}: no leg has a superblock of the array")
         freshest = max(found, key=lambda leg: leg.super.events).super
         accepted = [leg for leg in found if is_fresh(leg.super, freshest)]
         first = next((leg for leg in accepted if not leg.super.recovering), None)
@@ -472,7 +474,7 @@ async def _read_super(block: Block) -> LegSuper | None:
         return None
 
 
-async def find_legs(uuid: str, name: str, blocks: list[Block]) -> list[FoundLeg]:
+async def find_legs(uuid: str, blocks: list[Block]) -> list[FoundLeg]:
     """Returns the unused devices that have a superblock of the array."""
     found = []
     for block in blocks:
@@ -481,8 +483,6 @@ async def find_legs(uuid: str, name: str, blocks: list[Block]) -> list[FoundLeg]
         on_leg = await _read_super(block)
         if on_leg is not None and on_leg.array_uuid == uuid:
             found.append(FoundLeg(block, on_leg))
-    if not found:
-        raise DeviceError(f"{name}: no leg has a superblock of the array")
     return found
 
 

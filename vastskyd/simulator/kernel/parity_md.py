@@ -2,7 +2,6 @@
 
 import asyncio
 from dataclasses import dataclass, replace
-from functools import partial
 
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError
 from vastskyd.ports.md import ParityGeometry
@@ -30,13 +29,25 @@ class FakeParityMd(FakeMd):
         return array
 
     def _unused_journal(self, journal: str) -> Block:
+        if not self._kernel.has_raid456:
+            raise DeviceError("md: the personalities of raid5 and raid6 are not loaded")
         block = self._kernel.find(journal)
         if block.users:
             raise BusyError(f"{block.name} is in use: {block.users[0]}")
         return block
 
+    def supports_parity(self) -> bool:
+        return self._kernel.has_raid456
+
     async def create_parity(
-        self, uuid: str, name: str, legs: tuple[str, ...], journal: str, geometry: ParityGeometry
+        self,
+        uuid: str,
+        name: str,
+        legs: tuple[str, ...],
+        journal: str,
+        geometry: ParityGeometry,
+        *,
+        zeroed: bool = True,
     ) -> str:
         async with self._door.step("md.create_parity"):
             if (running := self._by_uuid(uuid)) is not None:
@@ -44,20 +55,18 @@ class FakeParityMd(FakeMd):
             blocks = self._unused(legs, geometry.leg_bytes)
             # Like mdadm, it starts at a random record, which makes older ones invalid.
             log = Journal(self._unused_journal(journal), uuid, self._kernel.rng.getrandbits(32))
-            new = partial(ParityArray, self._kernel, uuid=uuid, geometry=geometry, journal=log)
-            if len(blocks) < geometry.slots - PARITY_LEGS[geometry.level]:
-                raise DeviceError(f"{name}: too many legs are missing")
+            if geometry.slots - len(blocks) > (PARITY_LEGS[geometry.level] if zeroed else 0):
+                raise ConflictError(f"{name}: too many legs are missing")
+
+            def new(kernel_name: str) -> ParityArray:
+                array = ParityArray(self._kernel, kernel_name, uuid, geometry, log)
+                array.need_resync = 0 if zeroed else array.all_bits()
+                return array
+
             return await self._make(f"create {name}", self._create(new, blocks))
 
     async def assemble_parity(
-        self,
-        uuid: str,
-        name: str,
-        legs: tuple[str, ...],
-        journal: str,
-        *,
-        whole_set: bool = False,
-        discard_journal: bool = False,
+        self, uuid: str, name: str, legs: tuple[str, ...], journal: str, *, force: bool = False
     ) -> str:
         async with self._door.step("md.assemble_parity"):
             if (running := self._by_uuid(uuid)) is not None:
@@ -65,7 +74,7 @@ class FakeParityMd(FakeMd):
             blocks = [self._kernel.find(leg) for leg in legs]
             device = self._unused_journal(journal)
             async with self._making:
-                plan = _plan(uuid, name, blocks, None if discard_journal else device, whole_set)
+                plan = _plan(uuid, name, blocks, device, force=force)
                 chosen = await self._kernel.call(f"examine {name}", plan, CALL_TIMEOUT_S)
             return await self._make(f"assemble {name}", self._assemble_parity(chosen, device))
 
@@ -93,40 +102,38 @@ class FakeParityMd(FakeMd):
 
     async def resume_sync(self, device: str) -> None:
         async with self._door.step("md.resume_sync"):
-            self._parity(device).resume_sync()
+            if isinstance(array := self._array(device), ParityArray):
+                array.resume_sync()
 
     async def start_repair(self, device: str) -> None:
         async with self._door.step("md.start_repair"):
             await self._start_check(self._parity(device), "repair")
 
 
-async def _plan(
-    uuid: str, name: str, blocks: list[Block], journal: Block | None, whole_set: bool
-) -> _Plan:
+async def _plan(uuid: str, name: str, blocks: list[Block], journal: Block, *, force: bool) -> _Plan:
     """Chooses the legs. The journal's superblock counts like a leg's: it can be stale, or be the
     freshest and make legs stale (drivers/md/md.c: analyze_sbs, super_1_validate)."""
-    found = [leg for leg in await find_legs(uuid, name, blocks) if not leg.super.recovering]
+    found = [leg for leg in await find_legs(uuid, blocks) if not leg.super.recovering]
     if not found:
-        raise ConflictError(f"{name}: no leg is complete")
+        raise ConflictError(f"{name}: no leg has a complete share of the array")
     found.sort(key=lambda leg: -leg.super.events)
     newest = state = found[0].super
     tail = None
-    if journal is not None:
-        on_journal = await read_journal_super(journal)
-        if on_journal is None or on_journal.array.array_uuid != uuid:
+    if (on_journal := await read_journal_super(journal)) is not None:
+        if on_journal.array.array_uuid != uuid:
             raise ConflictError(f"{name}: {journal.name} is not its journal")
         if on_journal.array.events + 1 < newest.events and not newest.journal_failed:
             raise ConflictError(f"{name}: its journal is stale")
         state, tail = max(newest, on_journal.array, key=lambda each: each.events), on_journal.tail
     needed = state.copies - PARITY_LEGS[state.level]
     legs = [leg for leg in _current(found, state) if is_fresh(leg.super, newest)]
-    if len(legs) < needed <= len(found) and whole_set:
+    if force and len(state.roles) < needed <= len(found):
         last = found[needed - 1].super
         legs = _current(found, last)
         state = replace(last, events=state.events, clean=False)
     if len(legs) < needed:
         raise ConflictError(f"{name}: only {len(legs)} legs are up to date")
-    if journal is None or newest.journal_failed:
+    if tail is None or newest.journal_failed:
         state = replace(state, clean=False)
     return _Plan(legs, state, tail)
 
