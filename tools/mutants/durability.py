@@ -212,7 +212,7 @@ MUTANTS = (
         "bitmap-whole-copy",
         "a returning leg is added as a new one, and copied whole",
         _ACTIONS,
-        ("fresh = superblock is None or superblock.array_uuid != uuid", "fresh = True"),
+        ("fresh = not await former_members(kernel, uuid, (self.leg,))", "fresh = True"),
         f"{_RETURNS}::test_returning_leg_gets_only_the_missed_writes",
     ),
     mutant(

@@ -227,7 +227,7 @@ MUTANTS = (
         "what is held fails while the programs that wrote it live",
         _TEARDOWN,
         (
-            "        released += [EndWriters(seen.dm_name)] if seen is not None else []\n",
+            "    released += [EndWriters(seen.dm_name)] if seen is not None else []\n",
             "",
         ),
         f"{_AT_HEAD}::test_writers_are_killed_before_queued_io_fails",

@@ -42,7 +42,7 @@ MUTANTS = (
         "invariant-reads-are-stable",
         "after a crash md reads one leg, and then copies another one over it",
         f"{_PLANNING}/layouts/raid1.py",
-        ("draft.actions += _read_from_all(segment.array)", "pass"),
+        ("draft.actions += _read_from_all(array)", "pass"),
         "tests/sim/test_invariants.py::test_reads_are_stable_during_the_resync_after_a_crash",
     ),
     mutant(

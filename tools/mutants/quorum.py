@@ -5,6 +5,7 @@ from tools.mutants.mutant import mutant
 
 _QUORUM = "vastskyd/model/state/quorum.py"
 _LAYOUT = "vastskyd/head/planning/layouts/raid1.py"
+_MD_ARRAYS = "vastskyd/head/planning/layouts/md_arrays.py"
 _ARRAY = "vastskyd/head/planning/layouts/array_legs.py"
 _MIRROR = "vastskyd/head/planning/layouts/dm_mirror.py"
 _ASSEMBLY = "vastskyd/head/planning/assembly.py"
@@ -39,12 +40,12 @@ MUTANTS = (
     mutant(
         "quorum-head-releases-what-waits",
         "the hold of a leg ends before the head may go on without it",
-        _LAYOUT,
+        _MD_ARRAYS,
         (
-            "if extent not in wanted or _may_drop(segment, extent):",
+            "if unwanted and self.may_drop(segment, extent):",
             "if segment.statuses[extent].message:\n"
             "                draft.actions.append(StopQueueing(seen.name))\n"
-            "            if extent not in wanted or _may_drop(segment, extent):",
+            "            if unwanted and self.may_drop(segment, extent):",
         ),
         f"{_AT_HEAD}::test_queued_io_is_not_failed_below_the_write_quorum",
     ),
@@ -72,7 +73,7 @@ MUTANTS = (
     mutant(
         "quorum-let-go-of-and-still-used",
         "a leg that works is let go of, and takes writes until md can be told",
-        _LAYOUT,
+        _MD_ARRAYS,
         ("elif observed.works(seen):", "elif False:"),
         f"{_AT_HEAD}::test_working_leg_gets_errors_if_md_cannot_fail_it",
     ),
@@ -81,8 +82,8 @@ MUTANTS = (
         "a head goes on by the committed set alone, whatever legs are joining it",
         _LAYOUT,
         (
-            "joining = segment.in_state(LegState.JOINING)\n    if extent not in in_sync",
-            "joining = ()\n    if extent not in in_sync",
+            "joining = segment.in_state(LegState.JOINING)\n        if extent not in in_sync",
+            "joining = ()\n        if extent not in in_sync",
         ),
         f"{_AT_HEAD}::test_a_leg_that_joins_counts_for_writes",
     ),
@@ -101,7 +102,7 @@ MUTANTS = (
         "quorum-assemble-from-one",
         "a head assembles an array from fewer legs than the recovery quorum",
         _ARRAY,
-        ("need = recovery_quorum(len(committed)) if segment.spec.initialised else 1", "need = 1"),
+        ("need = recovery_quorum(len(committed), parity, in_doubt=in_doubt)", "need = 1"),
         f"{_AT_HEAD}::test_an_array_is_assembled_from_a_recovery_quorum",
     ),
     mutant(
@@ -138,14 +139,14 @@ MUTANTS = (
     mutant(
         "quorum-expose-without-the-set",
         "a volume is written to before the manager knows which legs it goes on with",
-        _ASSEMBLY,
+        _ARRAY,
         ("if len(there) < len(committed):", "if not there:"),
         f"{_AT_HEAD}::test_no_writes_until_the_set_matches_the_array",
     ),
     mutant(
         "quorum-expose-before-recorded",
         "a new segment is written to before its creation is on record",
-        _ASSEMBLY,
+        _ARRAY,
         ("if not segment.spec.initialised:", "if not segment.spec.legs:"),
         f"{_AT_HEAD}::test_no_writes_until_the_creation_is_recorded",
     ),

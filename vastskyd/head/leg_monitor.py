@@ -28,6 +28,9 @@ _MAINTENANCE_TIMEOUT_S = 0.5
 # A path that fails again within this time does not count as recovered: it only lasted until the
 # next request timed out.
 _STEADY_S = 5.0
+# A parity leg that returns after it was dropped is rebuilt whole, so it gets more leg timeouts.
+_PARITY_FACTOR = 6
+_PARITY_MAX_S = 30.0
 
 
 @dataclass
@@ -76,6 +79,7 @@ class LegMonitor:
         self.leg_timeout_s = leg_timeout_s
         self._watched: dict[tuple[ExtentId, int], _Watched] = {}
         self._in_maintenance: frozenset[ExtentId] = frozenset()
+        self._with_parity: frozenset[ExtentId] = frozenset()
 
     @property
     def calm(self) -> bool:
@@ -86,6 +90,8 @@ class LegMonitor:
         """Returns how long a leg may have no path."""
         if extent in self._in_maintenance:
             return min(self.leg_timeout_s, _MAINTENANCE_TIMEOUT_S)
+        if extent in self._with_parity:
+            return max(self.leg_timeout_s, min(_PARITY_FACTOR * self.leg_timeout_s, _PARITY_MAX_S))
         return self.leg_timeout_s
 
     def next_s(self, now_s: float) -> float:
@@ -112,7 +118,8 @@ class LegMonitor:
         failures: dict[ExtentId, LegFailure] = {}
         cut: list[str] = []
         revive: list[LegName] = []
-        alone, last = _without_copies(desired), _last_of_their_set(desired)
+        alone, last = _without_copies(desired), _last_of_their_set(desired, observed)
+        self._with_parity = _with_parity(desired)
         self._in_maintenance = _in_maintenance(desired) - alone - last
         for extent, leg in observed.legs.items():
             patience_s = self._timeout_s(extent)
@@ -125,7 +132,7 @@ class LegMonitor:
             cut += self._update(watched, leg, paths, now_s)
             _follow_refusals(watched, leg, observed, now_s)
             if watched.broken:
-                # The only in-sync leg never counts as broken, only as unreachable.
+                # An indispensable leg never counts as broken, only as unreachable.
                 why = "its server returns I/O errors"
                 failures[extent] = LegFailure(extent not in last, why)
             elif watched.since_s is not None and now_s >= watched.since_s + patience_s:
@@ -135,7 +142,7 @@ class LegMonitor:
                 elif watched.losses:
                     failures[extent] = LegFailure(False, "its requests time out repeatedly")
         for spec in desired.volumes:
-            for segment in spec.segments:
+            for segment in spec.active_segments():
                 for wanted in segment.all_legs():
                     if wanted.condemned:
                         failures[wanted.extent] = LegFailure(True, "its disk is lost")
@@ -189,7 +196,7 @@ def _follow_refusals(
     The second time, its disk counts as broken: otherwise the leg would be resynced for ever, each
     time up to the unwritable sector.
     """
-    array = observed.arrays.get((leg.name.volume, leg.name.segment))
+    array = observed.array_with(leg)
     state = None if array is None else member_state(array, leg)
     refused = state is MemberState.FAULTY and leg.queues_io and observed.works(leg)
     if refused and not watched.refused:
@@ -204,21 +211,42 @@ def _follow_refusals(
         watched.refused_s = None
 
 
-def _last_of_their_set(desired: HeadDesiredState) -> frozenset[ExtentId]:
+def _last_of_their_set(desired: HeadDesiredState, observed: ObservedDevices) -> frozenset[ExtentId]:
+    """Returns the in-sync legs without which a segment cannot continue."""
     found = []
     for spec in desired.volumes:
-        for segment in spec.segments:
+        for segment in spec.active_segments():
             in_sync = [leg.extent for leg in segment.legs if leg.state is LegState.IN_SYNC]
             redundant = LAYOUTS[spec.layout_of(segment)].redundant
-            found += in_sync if redundant and len(in_sync) == 1 else []
+            if segment.parity is None:
+                found += in_sync if redundant and len(in_sync) == 1 else []
+                continue
+            legs = [seen for each in in_sync if (seen := observed.leg(each, spec.epoch))]
+            working = {leg.name.extent for leg in legs if observed.works(leg)}
+            found += [
+                leg.name.extent
+                for leg in legs
+                if len(working - {leg.name.extent}) < segment.parity.data_legs
+            ]
     return frozenset(found)
+
+
+def _with_parity(desired: HeadDesiredState) -> frozenset[ExtentId]:
+    return frozenset(
+        leg.extent
+        for spec in desired.volumes
+        for segment in spec.segments
+        if segment.parity is not None
+        for leg in segment.legs
+        if leg.state in (LegState.IN_SYNC, LegState.JOINING)
+    )
 
 
 def _in_maintenance(desired: HeadDesiredState) -> frozenset[ExtentId]:
     return frozenset(
         leg.extent
         for spec in desired.volumes
-        for segment in spec.segments
+        for segment in spec.active_segments()
         for leg in segment.legs
         if leg.in_maintenance
     )
@@ -228,7 +256,7 @@ def _without_copies(desired: HeadDesiredState) -> frozenset[ExtentId]:
     return frozenset(
         leg.extent
         for spec in desired.volumes
-        for segment in spec.segments
+        for segment in spec.active_segments()
         if not LAYOUTS[spec.layout_of(segment)].redundant
         for leg in segment.legs
     )

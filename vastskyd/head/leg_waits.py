@@ -73,7 +73,7 @@ class LegWaits:
         """Returns the legs that are still worth waiting for. `connecting` has the extents and
         epochs with a connection attempt that has not failed."""
         key = (spec.id, spec.epoch)
-        legs = [leg for segment in spec.segments for leg in segment.all_legs()]
+        legs = [leg for segment in spec.active_segments() for leg in segment.all_legs()]
         stages = {leg.extent: _stage(leg, spec, observed) for leg in legs}
         missing = [leg for leg in legs if stages[leg.extent] != _WORKING]
         if not missing:

@@ -13,6 +13,7 @@ from vastskyd.head.planning.observed import (
     ObservedVolume,
     kernel_name,
 )
+from vastskyd.model.cluster.parity import split_array_number
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.device_names import (
     ChangeName,
@@ -248,11 +249,19 @@ def _segment(volume: VolumeId, index: int, observed: ObservedDevices) -> Segment
         below = frozenset((copy.status.source,))
         others = in_sync.get(copy.status.target, ())
     used = next((legs for name, legs in in_sync.items() if name in below), None)
-    if used is None and (volume, index) in (*observed.mirrors, *observed.arrays):
+    if used is None and ((volume, index) in observed.mirrors or _arrays(volume, index, observed)):
         used = next(iter(in_sync.values()))
     elif used is None:  # its array is being created
         used = tuple(extent for legs in in_sync.values() for extent in legs)
     return SegmentInventory(index=index, in_sync=used, others=others)
+
+
+def _arrays(volume: VolumeId, index: int, observed: ObservedDevices) -> list[MdArray]:
+    return [
+        array
+        for (owner, number), array in observed.arrays.items()
+        if owner == volume and split_array_number(number)[0] == index
+    ]
 
 
 def _in_sync(
@@ -269,7 +278,7 @@ def _in_sync(
     if (mirror := observed.mirrors.get((volume, index))) is not None:
         found[kernel_name(mirror.status.device)] = mirror.whole_legs
         bare -= set(mirror.legs)
-    if (array := observed.arrays.get((volume, index))) is not None:
+    for array in _arrays(volume, index, observed):
         whole = (name for name, state in array.members.items() if state is MemberState.IN_SYNC)
         found[kernel_name(array.device)] = tuple(whole)
         bare -= array.members.keys()

@@ -32,7 +32,7 @@ class ResyncCounters:
         filling = {
             leg.extent
             for volume in desired.volumes
-            for segment in volume.segments
+            for segment in volume.active_segments()
             for leg in segment.legs
             if leg.state is not LegState.IN_SYNC
         }

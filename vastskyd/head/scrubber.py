@@ -2,6 +2,9 @@
 
 md only detects that copies differ; this module finds where, and which copy is right. It also holds
 the writes that wait for the manager, because md can suspend only one range of an array.
+
+A parity mismatch does not show which leg is wrong, so it is only counted, unless the user has
+asked for the parity to be rewritten.
 """
 
 import asyncio
@@ -21,7 +24,7 @@ from vastskyd.head.planning.refused_writes import is_current, reaches
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.segment_layout import GUARD_BYTES, guarded_length
-from vastskyd.model.state.desired_state import HeadDesiredState
+from vastskyd.model.state.desired_state import HeadDesiredState, SegmentSpec
 from vastskyd.model.state.reported_state import ScrubState, ScrubStatus, VolumeStatus
 from vastskyd.model.units import KIB, MIB, format_size
 from vastskyd.ports.host import Clock
@@ -42,6 +45,7 @@ _Key = tuple[VolumeId, int]
 class _Scrub:
     status: ScrubStatus
     segment: ComparableSegment
+    rewrite_parity: bool
     task: asyncio.Task[None] | None = None
 
     def update(self, **what: object) -> None:
@@ -110,7 +114,7 @@ class Scrubber:
             layout = SEGMENT_LAYOUTS[volume.layout_of(segment)]
             found = layout.comparable(volume, segment, observed)
             if key not in self._scrubs and found is not None and found.array not in self._ending:
-                self._begin(key, segment.scrub, found)
+                self._begin(key, segment, found)
         self._hold(desired, observed)
         self._end_bad_block_logs(
             {array.device for array in observed.arrays.values() if array.running}
@@ -156,8 +160,9 @@ class Scrubber:
         scrub = self._scrubs.get(key)
         return scrub is not None and scrub.task is not None and not scrub.task.done()
 
-    def _begin(self, key: _Key, order: int, segment: ComparableSegment) -> None:
-        scrub = _Scrub(ScrubStatus(order=order, state=ScrubState.RUNNING), segment)
+    def _begin(self, key: _Key, spec: SegmentSpec, segment: ComparableSegment) -> None:
+        status = ScrubStatus(order=spec.scrub, state=ScrubState.RUNNING)
+        scrub = _Scrub(status, segment, spec.rewrite_parity and segment.parity is not None)
         scrub.task = asyncio.create_task(self._run(key, scrub), name=f"scrub {key[0]}")
         self._scrubs[key] = scrub
 
@@ -189,7 +194,12 @@ class Scrubber:
     async def _run(self, key: _Key, scrub: _Scrub) -> None:
         where = f"scrub of volume {key[0]}, segment {key[1]}"
         try:
-            if await self._check(scrub):
+            mismatch_bytes = await self._check(scrub)
+            if scrub.segment.parity is not None:
+                await self._require_in_sync(scrub.segment)  # md needs all legs to compare a row
+                counter = "repaired_bytes" if scrub.rewrite_parity else "undecided_bytes"
+                scrub.update(**{counter: mismatch_bytes})
+            elif mismatch_bytes:
                 log.warning("%s: its copies differ; searching for the differences", where)
                 async with self._comparing:
                     await self._compare(scrub)
@@ -206,22 +216,24 @@ class Scrubber:
             scrub.update(state=ScrubState.DONE, done_bytes=scrub.segment.length_bytes, message="")
         self._changed()
 
-    async def _check(self, scrub: _Scrub) -> bool:
-        """Lets md compare all copies. Returns whether any differ."""
-        array = scrub.segment.array
+    async def _check(self, scrub: _Scrub) -> int:
+        """Lets md compare all legs. Returns about how many bytes differ."""
+        array, parity = scrub.segment.array, scrub.segment.parity
+        start = self._md.start_repair if scrub.rewrite_parity else self._md.start_check
         while True:
             try:
-                await self._md.start_check(array)
+                await start(array)
                 break
             except BusyError as error:
                 scrub.update(message=error.message)
                 await self._clock.sleep(_LOOK_S)
         while (status := await self._md.check_status(array)).running:
-            scrub.update(done_bytes=min(status.done_bytes, scrub.segment.length_bytes), message="")
+            done_bytes = status.done_bytes * (1 if parity is None else parity.data_legs)
+            scrub.update(done_bytes=min(done_bytes, scrub.segment.length_bytes), message="")
             await self._clock.sleep(_LOOK_S)
         if not status.complete:
             raise DeviceError("md's check of the array was interrupted")
-        return status.mismatch_bytes > 0
+        return status.mismatch_bytes
 
     # --- finding and repairing differences ------------------------------------------------
 

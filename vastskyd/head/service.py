@@ -29,6 +29,7 @@ from vastskyd.head.planning.actions import (
 from vastskyd.head.planning.assembly import Plan, plan_volume
 from vastskyd.head.planning.leg_paths import legs_changed, new_paths
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices
+from vastskyd.head.planning.parity_actions import StartParity
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.scrubber import Scrubber
@@ -319,7 +320,7 @@ class HeadRole:
         extents = {
             (leg.extent, spec.epoch)
             for spec in desired.volumes
-            for segment in spec.segments
+            for segment in spec.active_segments()
             for leg in segment.all_legs()
         }
         self._resyncs.forget(desired)
@@ -403,7 +404,7 @@ class HeadRole:
                     await self._resyncs.begin(action.extent, action.leg)
                 await action.run(self._kernel)
                 acted = True
-                if isinstance(action, CreateArray | AssembleArray):
+                if isinstance(action, CreateArray | AssembleArray | StartParity):
                     self._rates.clear()  # the array may have the name of an earlier one
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             error = as_vastsky_error(f"volume {volume}", raised)
@@ -459,7 +460,7 @@ class HeadRole:
         keep = frozenset(
             (leg.extent, spec.epoch)
             for spec in desired.volumes
-            for segment in spec.segments
+            for segment in spec.active_segments()
             for leg in segment.all_legs()
             if spec.attached or self._users.get(spec.id) or leg.extent in observed.legs
         )

@@ -140,6 +140,8 @@ def next_actions(
     if used and not (gone or waiting or refused):
         return _bypass_export_server(legs, observed)
     force = bool(gone or waiting or refused) and (used or forced)
+    # Only vastskyd can drop a leg of a parity array or its journal.
+    force |= bool(gone and observed.parity_arrays(volume))
     actions = plan_teardown(volume, observed, gone, force=force)
     # Release writes after their writers have ended, and before an action that waits for the writes.
     first = [n for n, action in enumerate(actions) if isinstance(action, UnmapVolume | StopArray)]

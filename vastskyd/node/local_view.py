@@ -78,7 +78,8 @@ def _rebuilding(status: VolumeStatus) -> tuple[LegStatus, ...]:
 def _health(
     spec: VolumeSpec, status: VolumeStatus, state: str, *, connected: bool
 ) -> tuple[str, str]:
-    legs = {leg.extent: leg for segment in spec.segments for leg in segment.legs}
+    legs = {leg.extent: leg for segment in spec.active_segments() for leg in segment.legs}
+    needed = {each.index: each.parity.data_legs for each in spec.segments if each.parity}
     held: dict[str, str] = {}
     gone: dict[str, str] = {}
     can_continue = True
@@ -87,13 +88,14 @@ def _health(
             spec_of = legs.get(leg.extent)
             if leg.condition is LegCondition.HELD:
                 held.setdefault(_where(spec_of), leg.message)
-                can_continue &= _has_in_sync_leg(segment, legs)
+                can_continue &= _reachable_legs(segment, legs) >= needed.get(segment.index, 1)
             elif leg.condition is not LegCondition.ACTIVE:
                 gone.setdefault(_where(spec_of), leg.message)
     if held:
         reasons = " and ".join(f"{where} ({why})" if why else where for where, why in held.items())
         if not can_continue:
-            then = "they resume when an up-to-date copy is reachable again"
+            what = "enough up-to-date legs are" if needed else "an up-to-date copy is"
+            then = f"they resume when {what} reachable again"
         elif connected:
             then = "the manager is deciding whether to continue without it"
         else:
@@ -105,9 +107,9 @@ def _health(
     return state, ""
 
 
-def _has_in_sync_leg(segment: SegmentStatus, legs: dict[ExtentId, LegSpec]) -> bool:
-    """Returns whether a reachable leg has all acknowledged writes."""
-    return any(
+def _reachable_legs(segment: SegmentStatus, legs: dict[ExtentId, LegSpec]) -> int:
+    """Returns how many reachable legs have all acknowledged writes."""
+    return sum(
         leg.condition is LegCondition.ACTIVE
         and not leg.away
         and leg.extent in legs

@@ -119,6 +119,9 @@ class DeviceMapper(Protocol):
         """Fails queued I/O now, and new I/O while no path works (fail_if_no_path). ensure_leg turns
         queueing on again."""
 
+    async def hold_leg(self, name: LegName) -> None:
+        """Fails all paths of the leg, so that its I/O is queued. It does not wait for I/O."""
+
     async def retry_leg(self, name: LegName) -> None:
         """Reinstates failed paths and retries queued I/O."""
 

@@ -75,6 +75,15 @@ class StopQueueing(DeviceAction, frozen=True):
         await kernel.dm.stop_queueing(self.name)
 
 
+class HoldLegIo(DeviceAction, frozen=True):
+    """Makes the leg queue all I/O, as if it had no path."""
+
+    name: LegName
+
+    async def run(self, kernel: Kernel) -> None:
+        await kernel.dm.hold_leg(self.name)
+
+
 class FailLegIo(DeviceAction, frozen=True):
     """Makes all I/O of the leg fail from now on, including queued I/O."""
 
@@ -97,6 +106,12 @@ class UnmapLeg(DeviceAction, frozen=True):
 def _array_names(volume: VolumeId, segment: int) -> tuple[str, str]:
     """Returns the array's UUID and name."""
     return array_uuid(volume, segment), f"{volume}-{segment}"
+
+
+async def former_members(kernel: Kernel, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
+    """Returns the legs that carry the array's superblock."""
+    superblocks = {leg: await kernel.md.superblock(leg) for leg in legs}
+    return tuple(leg for leg, found in superblocks.items() if found and found.array_uuid == uuid)
 
 
 class CreateArray(DeviceAction, frozen=True):
@@ -126,14 +141,7 @@ class FindArray(CreateArray, frozen=True):
     a segment whose records do not say whether its array was ever created."""
 
     async def run(self, kernel: Kernel) -> None:
-        uuid = array_uuid(self.volume, self.segment)
-        superblocks = [await kernel.md.superblock(leg) for leg in self.legs]
-        legs = tuple(
-            leg
-            for leg, superblock in zip(self.legs, superblocks, strict=True)
-            if superblock is not None and superblock.array_uuid == uuid
-        )
-        if legs:
+        if legs := await former_members(kernel, array_uuid(self.volume, self.segment), self.legs):
             await AssembleArray(self.volume, self.segment, legs).run(kernel)
         else:
             await super().run(kernel)
@@ -149,19 +157,18 @@ class MakeWritable(DeviceAction, frozen=True):
 class AddMember(DeviceAction, frozen=True):
     """Adds a leg to the array.
 
-    It gets a full resync unless it was a member of this array before.
+    It gets a full resync unless it was a member of this array before, and the array has a bitmap.
     """
 
     array: str
     leg: str
     extent: ExtentId
     volume: VolumeId
-    segment: int
+    number: int
 
     async def run(self, kernel: Kernel) -> None:
-        superblock = await kernel.md.superblock(self.leg)
-        uuid = array_uuid(self.volume, self.segment)
-        fresh = superblock is None or superblock.array_uuid != uuid
+        uuid = array_uuid(self.volume, self.number)
+        fresh = not await former_members(kernel, uuid, (self.leg,))
         await kernel.md.add(self.array, self.leg, fresh=fresh)
 
 

@@ -19,8 +19,16 @@ from vastskyd.head.planning.actions import (
     RenameVolume,
     SetUpMultipath,
 )
-from vastskyd.head.planning.layout_changes import Target, device_of, find_target, plan_change
+from vastskyd.head.planning.layout_changes import (
+    Target,
+    device_of,
+    find_target,
+    plan_change,
+    stop_released_arrays,
+)
+from vastskyd.head.planning.layouts.array_legs import is_complete
 from vastskyd.head.planning.layouts.contract import Draft
+from vastskyd.head.planning.layouts.parity import open_journals
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.leg_paths import choose_path, connect, is_spare
 from vastskyd.head.planning.observed import (
@@ -34,7 +42,7 @@ from vastskyd.head.planning.pools import first_bytes, plan_pool, pool_table, rep
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, VolumeDeviceName, volume_dm_name
-from vastskyd.model.errors import VastskyError
+from vastskyd.model.errors import DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
 from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
@@ -97,29 +105,19 @@ def plan_volume(
         actions = plan_teardown(spec.id, observed, failures, force=True)
         message = "the devices of an older attachment are being removed"
         return Plan(actions, _status(spec, (), VolumeCondition.ASSEMBLING, message))
-    draft = Draft(spec, observed, failures, awaited)
-    layouts = [SEGMENT_LAYOUTS[spec.layout_of(segment)] for segment in spec.segments]
-    segments = [
+    layouts = [SEGMENT_LAYOUTS[spec.layout_of(segment)] for segment in spec.active_segments()]
+    active = [
         layout.observe(spec, segment, observed, failures)
-        for layout, segment in zip(layouts, spec.segments, strict=True)
+        for layout, segment in zip(layouts, spec.active_segments(), strict=True)
     ]
-    for layout, segment in zip(layouts, segments, strict=True):
-        layout.drop_legs(draft, segment)
+    segments, journals = active[: len(spec.segments)], active[len(spec.segments) :]
+    by_index = {journal.spec.index: journal for journal in journals}
+    draft = Draft(spec, observed, failures, awaited, journals=by_index)
+    # Journals come first, since a command to a parity array waits for its journal.
+    for segment in (*journals, *segments):
+        SEGMENT_LAYOUTS[spec.layout_of(segment.spec)].drop_legs(draft, segment)
     if not spec.attached:
-        targets: list[Target | None] = []
-        pool = observed.pools.get(spec.id)
-        if pool is not None and pool.made:
-            # The pool commits its metadata on removal, so legs that hold writes still need
-            # handling.
-            targets = _run_segments(draft, segments)
-        for segment in segments:
-            # The volume's users may be waiting for a leg. So may the last writes of its metadata.
-            _reach_legs(draft, segment, only_queueing=not users)
-        if draft.only_connects():
-            draft.actions += plan_teardown(spec.id, observed, failures, force=False)
-        condition = VolumeCondition.IN_USE if users else VolumeCondition.DETACHING
-        status = _status(spec, segments, condition, users=users)
-        return Plan(tuple(draft.actions), _with_changes(status, targets, observed))
+        return _plan_detach(draft, segments, users)
     targets = _run_segments(draft, segments)
     unused = (
         leg for layout in dict.fromkeys(layouts) for leg in layout.unused_legs(spec, observed)
@@ -131,7 +129,7 @@ def plan_volume(
     there = _is_usable(spec.id, observed) if spec.exposed else _runs(draft, segments)
     condition = VolumeCondition.ACTIVE if there else VolumeCondition.ASSEMBLING
     message = "" if there else draft.waits_for
-    status = _status(spec, segments, condition, message)
+    status = _with_failure(_status(spec, active, condition, message), spec, segments)
     if spec.id in observed.volumes:
         size_bytes = observed.volumes[spec.id].size_bytes
         status = msgspec.structs.replace(status, size_bytes=size_bytes)
@@ -140,33 +138,73 @@ def plan_volume(
     return Plan(tuple(draft.actions), _with_changes(status, targets, observed))
 
 
-def _run_segments(draft: Draft, segments: list[ObservedSegment]) -> list[Target | None]:
+def _plan_detach(draft: Draft, segments: list[ObservedSegment], users: tuple[str, ...]) -> Plan:
+    spec, observed = draft.spec, draft.observed
+    active = [*segments, *draft.journals.values()]
+    targets: dict[int, Target] = {}
+    pool = observed.pools.get(spec.id)
+    if pool is not None and pool.made:
+        # The pool commits its metadata on removal, so legs that hold writes still need handling.
+        targets = _run_segments(draft, segments)
+    for segment in active:
+        # The volume's users may be waiting for a leg. So may the last writes of its metadata.
+        _reach_legs(draft, segment, only_queueing=not users)
+    if draft.only_connects():
+        draft.actions += plan_teardown(spec.id, observed, draft.failures, force=False)
+    condition = VolumeCondition.IN_USE if users else VolumeCondition.DETACHING
+    status = _status(spec, active, condition, users=users)
+    return Plan(tuple(draft.actions), _with_changes(status, targets, observed))
+
+
+def _run_segments(draft: Draft, segments: list[ObservedSegment]) -> dict[int, Target]:
     """Plans how each segment gets its legs and its device, and how its layout changes. Returns the
-    legs to which segments are copied."""
-    spec = draft.spec
-    targets = [find_target(draft, segment) for segment in spec.segments]
-    for segment, target in zip(segments, targets, strict=True):
+    legs to which segments are copied, by segment index."""
+    spec, targets = draft.spec, {}
+    for journal in draft.journals.values():
+        _reach_legs(draft, journal)
+        SEGMENT_LAYOUTS[spec.layout_of(journal.spec)].build(draft, journal)
+    if draft.only_connects():
+        open_journals(draft)
+    for segment in segments:
         _reach_legs(draft, segment)
         SEGMENT_LAYOUTS[spec.layout_of(segment.spec)].build(draft, segment)
-        if target is not None:
+        if (target := find_target(draft, segment.spec)) is not None:
+            targets[segment.spec.index] = target
             _reach_legs(target.draft, target.segment)
         plan_change(draft, segment, target)
+    stop_released_arrays(draft)
     return targets
 
 
+def _with_failure(
+    status: VolumeStatus, spec: VolumeSpec, segments: list[ObservedSegment]
+) -> VolumeStatus:
+    """Returns the status as failed if md has given up one of the volume's parity arrays."""
+    broken = [each.spec.index for each in segments if each.array is not None and each.array.broken]
+    if not broken:
+        return status
+    return msgspec.structs.replace(
+        status,
+        condition=VolumeCondition.FAILED,
+        message=f"segment {broken[0]} returns I/O errors: its journal or too many legs have failed",
+        error_code=DeviceError.code,
+        hint=f"run `vastskyctl volume detach {spec.name}`, and attach it again",
+    )
+
+
 def _with_changes(
-    status: VolumeStatus, targets: list[Target | None], observed: ObservedDevices
+    status: VolumeStatus, targets: Mapping[int, Target], observed: ObservedDevices
 ) -> VolumeStatus:
     """Returns the status with the status of the layout changes' target legs added."""
-    if not any(targets):
+    if not targets:
         return status
     segments = tuple(
         segment
-        if target is None
+        if (target := targets.get(segment.index)) is None
         else msgspec.structs.replace(
             segment, change=target.statuses(observed.copies.get((status.id, segment.index)))
         )
-        for segment, target in zip(status.segments, targets, strict=True)
+        for segment in status.segments
     )
     return msgspec.structs.replace(status, segments=segments)
 
@@ -246,10 +284,10 @@ def _is_useful(segment: ObservedSegment, leg: LegSpec) -> bool:
     """Returns whether the leg should be connected.
 
     A leg of the in-sync set that md does not use returns only after the manager has removed it from
-    the set.
+    the set. A parity array may need any leg to start (AssembleParity).
     """
     if segment.array is None:
-        return leg.state in segment.assembled_states()
+        return leg.state in segment.assembled_states() or segment.spec.parity is not None
     seen = segment.statuses[leg.extent]
     if leg.state in (LegState.IN_SYNC, LegState.JOINING):
         return seen.condition not in (LegCondition.OUT, LegCondition.ABSENT)
@@ -259,7 +297,7 @@ def _is_useful(segment: ObservedSegment, leg: LegSpec) -> bool:
 def _drop_dead_paths(draft: Draft) -> None:
     spec, observed = draft.spec, draft.observed
     in_use = {name for leg in observed.legs.values() for name in leg.paths}
-    extents = {leg.extent for segment in spec.segments for leg in segment.all_legs()}
+    extents = {leg.extent for segment in spec.active_segments() for leg in segment.all_legs()}
     for path in observed.paths:
         stale = (
             not path.alive or path.name.epoch not in (spec.epoch, -1) or is_spare(path, observed)
@@ -298,18 +336,7 @@ def _expose(draft: Draft, segments: list[ObservedSegment]) -> None:
         if device is None:
             draft.wait(f"segment {segment.spec.index} is not assembled yet")
             return
-        if not segment.spec.initialised:
-            draft.wait(f"segment {segment.spec.index}: its creation is being recorded")
-            return
-        # Require all legs of the set, not a quorum: missing legs may hold other writes, and must
-        # leave the set before the first new write.
-        committed = segment.in_state(LegState.IN_SYNC, LegState.JOINING)
-        there = [extent for extent in committed if extent in segment.active()]
-        if len(there) < len(committed):
-            draft.wait(
-                f"segment {segment.spec.index}: waiting for the manager to record that it "
-                f"continues with {len(there)} of {len(committed)} in-sync legs"
-            )
+        if not is_complete(draft, segment):
             return
         devices.append(device)
     draft.actions += [

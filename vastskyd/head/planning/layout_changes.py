@@ -5,6 +5,8 @@ device between the volume and the segment does that, and sends all writes to bot
 decides when the segment switches to the new legs (manager/rules/layout_changes.py).
 """
 
+import dataclasses
+
 import msgspec
 
 from vastskyd.head.planning.actions import (
@@ -12,9 +14,11 @@ from vastskyd.head.planning.actions import (
     DeviceAction,
     MakeWritable,
     RemoveCopy,
+    StopArray,
     StopQueueing,
 )
 from vastskyd.head.planning.layouts.contract import Draft
+from vastskyd.head.planning.layouts.md_arrays import journal_answers
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.observed import (
     LegFailure,
@@ -22,6 +26,7 @@ from vastskyd.head.planning.observed import (
     ObservedSegment,
     kernel_name,
 )
+from vastskyd.model.cluster.parity import array_number, is_journal
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import ChangeName
 from vastskyd.model.segment_layout import guarded_length
@@ -44,9 +49,27 @@ class Target(msgspec.Struct, frozen=True):
         if copy is not None and copy.status.target != kernel_name(self.device or ""):
             copy = None
         failures = self.draft.failures
+        if self._is_lost():
+            why = "its journal or too many legs have failed"
+            return tuple(
+                LegStatus(extent=extent, condition=LegCondition.OUT, broken=True, message=why)
+                for extent in self.segment.statuses
+            )
         return tuple(
             _with_progress(each, copy, failures.get(each.extent))
             for each in self.segment.statuses.values()
+        )
+
+    def _is_lost(self) -> bool:
+        """Returns whether the journal of a parity target is unusable. Only the manager can replace
+        it, by giving up the change."""
+        parity, array = self.segment.spec.parity, self.segment.array
+        if parity is None:
+            return False
+        journal = self.draft.journals[parity.journal]
+        in_sync = journal.in_state(LegState.IN_SYNC)
+        return (array is not None and array.broken) or all(
+            extent in self.draft.failures for extent in in_sync
         )
 
 
@@ -58,10 +81,17 @@ def find_target(draft: Draft, segment: SegmentSpec) -> Target | None:
         return None
     legs = tuple(msgspec.structs.replace(leg, state=LegState.IN_SYNC) for leg in change.legs)
     new = msgspec.structs.replace(
-        segment, legs=legs, initialised=False, in_doubt=False, layout=change.layout, change=None
+        segment,
+        legs=legs,
+        initialised=False,
+        in_doubt=False,
+        layout=change.layout,
+        change=None,
+        parity=change.parity,
+        copies=len(legs),
     )
-    spec = msgspec.structs.replace(draft.spec, copies=len(legs), segments=(new,))
-    own = Draft(spec, draft.observed, draft.failures, draft.awaited, draft.actions)
+    spec = msgspec.structs.replace(draft.spec, segments=(new,))
+    own = dataclasses.replace(draft, spec=spec, is_target=True)
     layout = SEGMENT_LAYOUTS[change.layout]
     found = layout.observe(spec, new, draft.observed, draft.failures)
     return Target(own, found, layout.device(found, draft.observed))
@@ -123,9 +153,9 @@ def plan_change(draft: Draft, segment: ObservedSegment, target: Target | None) -
 def _answers(draft: Draft, segment: ObservedSegment) -> bool:
     """Returns whether the copy device's table can be replaced now.
 
-    The reload waits for I/O on the segment's own legs.
+    The reload waits for I/O on the segment's own legs and journal.
     """
-    return not any(
+    return journal_answers(draft, segment) and not any(
         status.away or status.condition is LegCondition.HELD for status in segment.statuses.values()
     )
 
@@ -144,7 +174,7 @@ def _begin(
     size_bytes = guarded_length(segment.length_bytes)
     left = _other_layouts(draft, segment)
     if new.created and any(each.condition is LegCondition.OUT for each in new.statuses.values()):
-        left += layout.tear_down(spec.id, observed, segment.index)
+        left += layout.tear_down(spec.id, observed, array_number(segment.index, new.spec.parity))
     if left:
         _release(draft, segment)
         draft.actions += left
@@ -154,6 +184,8 @@ def _begin(
         layout.build(target.draft, new)
     elif new.array is not None and new.array.read_only:
         draft.actions.append(MakeWritable(target.device))
+    elif new.spec.parity and new.array and (new.array.paused or new.array.sync_action != "idle"):
+        layout.build(target.draft, new)  # md computes the parity of legs that were used before
     elif copy is None:
         draft.actions.append(CopySegment(name, device, "", size_bytes))
     elif not spec.exposed or kernel_name(copy.status.device) in _below(draft):
@@ -203,6 +235,7 @@ def _release(draft: Draft, segment: SegmentSpec) -> None:
         and leg.name.extent not in own
         and leg.queues_io
     ]
+    draft.actions += _release_journals(draft)
     for name, layout in SEGMENT_LAYOUTS.items():
         if name is not draft.spec.layout_of(segment):
             draft.actions += layout.fail_io(draft.spec.id, draft.observed, segment.index)
@@ -218,3 +251,33 @@ def _other_layouts(draft: Draft, segment: SegmentSpec) -> tuple[DeviceAction, ..
         if name not in used
         for action in layout.tear_down(draft.spec.id, draft.observed, segment.index)
     )
+
+
+def _release_journals(draft: Draft) -> list[StopQueueing]:
+    """Returns the actions that fail the I/O queued by journals that the manager has released."""
+    return [
+        StopQueueing(leg.name)
+        for leg in draft.observed.legs.values()
+        if leg.name.volume == draft.spec.id and leg.queues_io
+        if is_journal(leg.name.segment) and leg.name.segment not in draft.journals
+    ]
+
+
+def stop_released_arrays(draft: Draft) -> None:
+    """Stops the parity arrays that the manager has released, once no copy device uses them, and
+    then their journals. An array and its journal leave the desired state together."""
+    volume, observed = draft.spec.id, draft.observed
+    arrays = observed.parity_arrays(volume)
+    unused = [array for index, array in arrays.items() if index not in draft.journals] + [
+        array
+        for (owner, index), array in observed.arrays.items()
+        if owner == volume and is_journal(index)
+        if index not in draft.journals and index not in arrays
+    ]
+    for array in unused:
+        if kernel_name(array.device) not in observed.stands_on(volume):
+            draft.actions += _release_journals(draft)
+            draft.actions += [
+                StopQueueing(leg.name) for leg in observed.members(array) if leg.queues_io
+            ]
+            draft.actions.append(StopArray(array.device))

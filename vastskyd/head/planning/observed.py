@@ -6,6 +6,7 @@ from functools import cached_property
 
 import msgspec
 
+from vastskyd.model.cluster.parity import array_number, split_array_number
 from vastskyd.model.cluster.records import LegState, Transport
 from vastskyd.model.device_names import ChangeName, LegName, MirrorName, PoolName
 from vastskyd.model.ids import ExtentId, VolumeId
@@ -105,6 +106,7 @@ class ObservedDevices:
 
     legs: Mapping[ExtentId, ObservedLeg] = field(default_factory=dict)
     arrays: Mapping[tuple[VolumeId, int], MdArray] = field(default_factory=dict)
+    """By volume and `array_number`."""
     volumes: Mapping[VolumeId, ObservedVolume] = field(default_factory=dict)
     paths: tuple[LegPath, ...] = ()
     stale_devices: tuple[ObservedVolume, ...] = ()
@@ -130,6 +132,22 @@ class ObservedDevices:
         """Returns the extent's leg, unless it is of another epoch."""
         found = self.legs.get(extent)
         return found if found is not None and found.name.epoch == epoch else None
+
+    def array(self, volume: VolumeId, segment: SegmentSpec) -> MdArray | None:
+        """Returns the md array of the segment's own legs, even if it does not run."""
+        return self.arrays.get((volume, array_number(segment.index, segment.parity)))
+
+    def array_with(self, leg: ObservedLeg) -> MdArray | None:
+        """Returns the md array of which the leg is a member."""
+        return self._arrays_by_member.get(kernel_name(leg.device))
+
+    def parity_arrays(self, volume: VolumeId) -> dict[int, MdArray]:
+        """Returns the volume's parity arrays, by the index of their journals."""
+        return {
+            journal: array
+            for (owner, number), array in self.arrays.items()
+            if owner == volume and (journal := split_array_number(number)[1])
+        }
 
     def epochs(self, volume: VolumeId) -> frozenset[int]:
         seen = {leg.name.epoch for leg in self.legs.values() if leg.name.volume == volume}
@@ -208,19 +226,23 @@ class ObservedDevices:
         return {kernel_name(leg.device): leg for leg in self.legs.values()}
 
     @cached_property
+    def _arrays_by_member(self) -> Mapping[str, MdArray]:
+        return {name: array for array in self.arrays.values() for name in array.members}
+
+    @cached_property
     def _alive(self) -> frozenset[str]:
         return frozenset(kernel_name(path.device) for path in self.paths if path.alive)
 
     def members_without_io(self, array: MdArray) -> frozenset[str]:
         """Returns array members whose I/O fails immediately: all paths are down and queueing is
-        off. Empty if no other member is in sync."""
+        off. Empty if the array cannot continue without them."""
         cut = {
             kernel_name(leg.device)
             for leg in self.members(array)
             if not leg.queues_io and not self.works(leg)
         }
         whole = {name for name, state in array.members.items() if state is MemberState.IN_SYNC}
-        return frozenset(cut) if whole - cut else frozenset()
+        return frozenset(cut) if len(whole - cut) >= needed_members(array) else frozenset()
 
 
 class LegFailure(msgspec.Struct, frozen=True):
@@ -228,6 +250,12 @@ class LegFailure(msgspec.Struct, frozen=True):
 
     broken: bool
     message: str
+
+
+def needed_members(array: MdArray) -> int:
+    """Returns how many members must be in sync for the array to work."""
+    parity_legs = {5: 1, 6: 2}.get(array.level)
+    return 1 if parity_legs is None else array.raid_devices - parity_legs
 
 
 def member_state(array: MdArray, leg: ObservedLeg) -> MemberState | None:
@@ -266,6 +294,14 @@ class ObservedSegment(msgspec.Struct, frozen=True):
             status.extent
             for status in self.statuses.values()
             if status.condition in (LegCondition.ACTIVE, LegCondition.HELD)
+        )
+
+    def working(self) -> tuple[ExtentId, ...]:
+        """Returns the active legs that complete I/O now."""
+        return tuple(
+            status.extent
+            for status in self.statuses.values()
+            if status.condition is LegCondition.ACTIVE and not status.away
         )
 
     def status(self) -> SegmentStatus:

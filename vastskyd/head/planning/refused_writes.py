@@ -2,7 +2,8 @@
 
 A head needs the manager's consent to continue with fewer legs than a write quorum. dm-multipath
 queues writes until then. But md drops a leg at once if a local disk fails a write, so these writes
-have to be held on the array.
+have to be held on the array. A parity array needs no hold, since md itself refuses writes with
+too few legs, and detects a stale one at assembly.
 """
 
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
@@ -26,8 +27,8 @@ def waiting(
         (volume.id, segment.index): segment
         for volume in desired.volumes
         if is_current(volume, observed)
-        for segment in volume.segments
-        if _is_short(volume, segment, observed)
+        for segment in volume.active_segments()
+        if segment.parity is None and _is_short(volume, segment, observed)
     }
 
 

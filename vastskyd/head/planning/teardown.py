@@ -10,6 +10,7 @@ from vastskyd.head.planning.actions import (
     FailCopy,
     FailLegIo,
     FailPool,
+    HoldLegIo,
     RemoveCopy,
     RemovePool,
     RemoveStaleDevice,
@@ -19,8 +20,15 @@ from vastskyd.head.planning.actions import (
     UnmapVolume,
 )
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
-from vastskyd.head.planning.observed import LegFailure, ObservedDevices, kernel_name
+from vastskyd.head.planning.observed import (
+    LegFailure,
+    ObservedDevices,
+    kernel_name,
+    member_state,
+    needed_members,
+)
 from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.ports.md import MdArray, MemberState
 
 
 def plan_teardown(
@@ -39,27 +47,18 @@ def plan_teardown(
     copies = [copy for (owner, _), copy in sorted(observed.copies.items()) if owner == volume]
     pool = observed.pools.get(volume)
     clones = tuple(observed.clone_sources.get(volume, ()))
-    released: list[DeviceAction] = []
-    if force:
-        # First of all, so that remote clients get neither false successes nor I/O errors.
-        released += [DisconnectInitiators(volume)] if seen is not None else []
-        # Working legs fail first. Otherwise md would continue with them alone and acknowledge
-        # writes of an attachment that has ended. Writes that they already accepted still wait for
-        # the other legs. When those fail, md acknowledges these writes, so the writers are killed
-        # before that.
-        used = [leg for leg in legs if leg.queues_io or leg.paths]
-        released += [FailLegIo(leg.name) for leg in used if observed.works(leg)]
-        released += [EndWriters(seen.dm_name)] if seen is not None else []
-        released += [EndWriters(name) for name in clones]
-        released += [FailLegIo(leg.name) for leg in used if not observed.works(leg)]
-        for layout in SEGMENT_LAYOUTS.values():
-            released += layout.fail_io(volume, observed)
-        released += [FailCopy(copy.name) for copy in copies if copy.status.source]
-        released += [FailPool(pool.name)] if pool is not None and pool.made else []
+    released = _fail_io(volume, observed) if force else []
     if snapshots := observed.snapshots.get(volume):
         return (*released, *(UnmapVolume(name, force) for name in snapshots.values()))
     if seen is not None and not seen.broken_off:
         return (*released, UnmapVolume(seen.dm_name, force))
+    if not force and (stalled := _stalled_parity(volume, observed, failures)):
+        # md would record each leg that stops queueing as failed, and write the journal without a
+        # quorum. So either the legs are dropped as usual, or the arrays stop as in a power cut.
+        commits = pool is not None and pool.made
+        if commits and all(_can_continue(array, observed, failures) for array in stalled):
+            return ()
+        return plan_teardown(volume, observed, failures, force=True)
     # Nobody can write any more, so no acknowledgement depends on these legs.
     released += [
         StopQueueing(leg.name)
@@ -80,6 +79,58 @@ def plan_teardown(
     if seen is not None:
         return (UnmapVolume(seen.dm_name, force),)
     return ()
+
+
+def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
+    """Returns the actions that fail the volume's I/O, without acknowledging any of it."""
+    legs = [leg for leg in observed.legs.values() if leg.name.volume == volume]
+    seen, pool = observed.volumes.get(volume), observed.pools.get(volume)
+    copies = [copy for (owner, _), copy in sorted(observed.copies.items()) if owner == volume]
+    # First of all, so that remote clients get neither false successes nor I/O errors.
+    released: list[DeviceAction] = [DisconnectInitiators(volume)] if seen is not None else []
+    # Working legs fail first. Otherwise md would continue with them alone and acknowledge writes of
+    # an attachment that has ended. Writes that they already accepted still wait for the other legs.
+    # When those fail, md acknowledges these writes, so the writers are killed before that.
+    used = [leg for leg in legs if leg.queues_io or leg.paths]
+    first = [leg for leg in used if observed.works(leg)]
+    if observed.parity_arrays(volume):
+        # md would record these failures on the legs that still work, and a parity array with too
+        # many of them does not assemble again. So no leg fails until none can be written.
+        released += [HoldLegIo(leg.name) for leg in first]
+        first = []
+    released += [FailLegIo(leg.name) for leg in first]
+    released += [EndWriters(seen.dm_name)] if seen is not None else []
+    released += [EndWriters(name) for name in observed.clone_sources.get(volume, ())]
+    released += [FailLegIo(leg.name) for leg in used if leg not in first]
+    for layout in SEGMENT_LAYOUTS.values():
+        released += layout.fail_io(volume, observed)
+    released += [FailCopy(copy.name) for copy in copies if copy.status.source]
+    released += [FailPool(pool.name)] if pool is not None and pool.made else []
+    return released
+
+
+def _stalled_parity(
+    volume: VolumeId, observed: ObservedDevices, failures: Mapping[ExtentId, LegFailure]
+) -> list[MdArray]:
+    """Returns the parity arrays and their journals that are broken, or wait for a failed leg."""
+    return [
+        array
+        for journal, parity in observed.parity_arrays(volume).items()
+        for array in (parity, observed.arrays.get((volume, journal)))
+        if array is not None
+        if array.broken
+        or any(leg.queues_io and leg.name.extent in failures for leg in observed.members(array))
+    ]
+
+
+def _can_continue(
+    array: MdArray, observed: ObservedDevices, failures: Mapping[ExtentId, LegFailure]
+) -> bool:
+    good = sum(
+        member_state(array, leg) is MemberState.IN_SYNC and leg.name.extent not in failures
+        for leg in observed.members(array)
+    )
+    return not array.broken and good >= needed_members(array)
 
 
 def plan_stale_devices(observed: ObservedDevices) -> dict[VolumeId, tuple[RemoveStaleDevice, ...]]:

@@ -75,8 +75,11 @@ class LinuxDeviceMapper:
     async def stop_queueing(self, name: LegName) -> None:
         await self.change(name.dm_name(), "release", partial(_release_leg, name))
 
+    async def hold_leg(self, name: LegName) -> None:
+        await self.change(name.dm_name(), "hold", partial(_set_paths, name, PathCondition.FAILED))
+
     async def retry_leg(self, name: LegName) -> None:
-        await self.change(name.dm_name(), "retry", partial(_retry_leg, name))
+        await self.change(name.dm_name(), "retry", partial(_set_paths, name, PathCondition.ACTIVE))
 
     async def ensure_mirror(self, name: MirrorName, table: MirrorTable) -> None:
         await self.change(name.dm_name(), "set up", partial(mirrors.ensure, name, table))
@@ -238,12 +241,12 @@ def _release_leg(name: LegName) -> None:
         _release(name.dm_name())
 
 
-def _retry_leg(name: LegName) -> None:
+def _set_paths(name: LegName, wanted: PathCondition) -> None:
     active_table.own(name.dm_name(), name.dm_uuid())
+    verb = "fail_path" if wanted is PathCondition.FAILED else "reinstate_path"
     for number, state in _conditions(name):
-        if state is PathCondition.FAILED:
-            message = f"reinstate_path {number}"
-            ioctl.call(Command.TARGET_MESSAGE, name.dm_name(), message=message)
+        if state is not wanted:
+            ioctl.call(Command.TARGET_MESSAGE, name.dm_name(), message=f"{verb} {number}")
 
 
 def _swap_for_error(name: str) -> None:

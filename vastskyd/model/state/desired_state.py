@@ -264,6 +264,7 @@ class SegmentSpec(SparseRecord):
         "parity": 2,
         "copies": 2,
         "rewrite_parity": 2,
+        "forced": 2,
     }
 
     index: int
@@ -286,6 +287,8 @@ class SegmentSpec(SparseRecord):
     parity: Parity | None = None
     copies: int = 0
     """The segment's own number of copies; 0 if it uses the volume's."""
+    forced: bool = False
+    """Restore a failed parity array even if legs of its in-sync set are missing."""
     rewrite_parity: bool = False
     """With `scrub`: recompute the parity of mismatched rows from their data."""
 

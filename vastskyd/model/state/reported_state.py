@@ -268,7 +268,12 @@ class VolumeStatus(SparseRecord):
 class HeadReportedState(SparseRecord):
     """The observed state of a head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"missing_packages": 2, "allowed_units": 2, "networks": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "missing_packages": 2,
+        "allowed_units": 2,
+        "networks": 2,
+        "lacks_parity": 2,
+    }
 
     volumes: tuple[VolumeStatus, ...] = ()
     missing_packages: tuple[tuple[str, str], ...] = ()
@@ -277,6 +282,8 @@ class HeadReportedState(SparseRecord):
     """The setting `serve.units`."""
     networks: tuple[str, ...] = ()
     """The networks of its interfaces; empty if they are not known."""
+    lacks_parity: bool = False
+    """Its kernel does not have the module raid456."""
 
 
 class NodeReportedState(SparseRecord):

@@ -397,6 +397,13 @@ class FakeDm:
                 block.table.queues_io = False
                 block.woken()
 
+    async def hold_leg(self, name: LegName) -> None:
+        async with self._door.step("dm.hold_leg"):
+            block = self._leg(name)
+            if isinstance(block.table, MultipathTable):
+                block.table.failed |= dict.fromkeys(path.name for path in block.table.paths)
+                self._kernel.notify()
+
     async def retry_leg(self, name: LegName) -> None:
         async with self._door.step("dm.retry_leg"):
             block = self._leg(name)

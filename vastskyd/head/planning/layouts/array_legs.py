@@ -101,13 +101,14 @@ def may_leave(segment: ObservedSegment, extent: ExtentId, copies: int) -> bool:
 
 
 def legs_to_start(
-    draft: Draft, segment: ObservedSegment, *, patient: bool = False
+    draft: Draft, segment: ObservedSegment, *, patient: bool = False, others: int = 0
 ) -> tuple[ObservedLeg, ...] | None:
     """Returns the legs from which to start the segment's array, or None while too few are connected
     or others may still arrive.
 
     With `patient`, it also waits for legs that cannot be connected yet, and without a limit for
-    legs that are being set up, because even a brief absence of a leg is costly.
+    legs that are being set up, because even a brief absence of a leg is costly. `others` is the
+    number of further legs that count towards a parity quorum, because md will check them.
     """
     spec, observed = draft.spec, draft.observed
     # Nothing writes to an array that is not assembled, and mdadm may hang on queued I/O.
@@ -133,16 +134,19 @@ def legs_to_start(
     )
     found = {seen.name.extent for seen in there}
     comes = any(leg.extent not in found and _is_near(draft, leg) for leg in committed)
-    need = recovery_quorum(len(committed)) if segment.spec.initialised else 1
-    if segment.spec.in_doubt:
-        need = len(committed)
+    parity, in_doubt = segment.spec.parity, segment.spec.in_doubt
+    need = recovery_quorum(len(committed), parity, in_doubt=in_doubt)
+    if not (segment.spec.initialised or in_doubt or parity):
+        need = 1
     late = [leg.node for leg in expected if leg.extent in draft.awaited and not leg.condemned]
     suspect = {leg.extent: leg.node for leg in committed if leg.suspect}
-    if len(there) < need:
+    if len(there) + others < need:
         why = f", {need} needed"
     elif late or (patient and comes):
         why = f"; waiting for {', '.join(late) or 'the others'}"
-    elif segment.spec.initialised and not has_all_writes(len(committed), found, suspect):
+    elif segment.spec.initialised and not (
+        parity or has_all_writes(len(committed), found, suspect)
+    ):
         head = next((leg.node for leg in committed if leg.local), "HEAD")
         why = f"; {stale_leg_advice(spec.name, suspect.values(), head)}"
     else:
@@ -158,6 +162,24 @@ def _is_near(draft: Draft, leg: LegSpec) -> bool:
     """Returns whether the leg is local or connected, and has not failed."""
     connected = draft.observed.live_paths(leg.extent, draft.spec.epoch)
     return leg.extent not in draft.failures and (leg.local or bool(connected))
+
+
+def is_complete(draft: Draft, segment: ObservedSegment) -> bool:
+    """Returns whether the manager's records allow the first write to the assembled segment."""
+    if not segment.spec.initialised:
+        draft.wait(f"segment {segment.spec.index}: its creation is being recorded")
+        return False
+    # Require all legs of the set, not a quorum: missing legs may hold other writes, and must leave
+    # the set before the first new write.
+    committed = segment.in_state(LegState.IN_SYNC, LegState.JOINING)
+    there = [extent for extent in committed if extent in segment.active()]
+    if len(there) < len(committed):
+        draft.wait(
+            f"segment {segment.spec.index}: waiting for the manager to record that it "
+            f"continues with {len(there)} of {len(committed)} in-sync legs"
+        )
+        return False
+    return True
 
 
 def legs_to_rebuild(draft: Draft, segment: ObservedSegment, array: MdArray) -> list[ObservedLeg]:
@@ -184,7 +206,7 @@ def unused_legs(
     `made` are the segments whose arrays exist and can continue without a leg.
     """
     used = observed.stands_on(spec.id)
-    wanted = {leg.extent for segment in spec.segments for leg in segment.all_legs()}
+    wanted = {leg.extent for segment in spec.active_segments() for leg in segment.all_legs()}
     return tuple(
         UnmapLeg(leg.name)
         for leg in observed.legs.values()

@@ -8,6 +8,7 @@ import msgspec
 
 from vastskyd.head.planning.actions import Action, Connect, DeviceAction, Disconnect, UnmapLeg
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedSegment
+from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
 
@@ -17,7 +18,8 @@ class Draft:
     """A volume's plan under construction.
 
     `failures` are legs that have timed out or returned errors. `awaited` are unconnected legs whose
-    timeout has not expired. `waits_for` says why the volume cannot be used yet.
+    timeout has not expired. `waits_for` says why the volume cannot be used yet. `journals` are
+    keyed by index. `is_target`: the only segment of `spec` stands for a layout change's new legs.
     """
 
     spec: VolumeSpec
@@ -26,6 +28,8 @@ class Draft:
     awaited: frozenset[ExtentId]
     actions: list[Action] = field(default_factory=list)
     waits_for: str = ""
+    journals: Mapping[int, ObservedSegment] = field(default_factory=dict)
+    is_target: bool = False
 
     def wait(self, reason: str) -> None:
         self.waits_for = self.waits_for or reason
@@ -37,11 +41,12 @@ class Draft:
 
 class ComparableSegment(msgspec.Struct, frozen=True):
     """A segment whose copies can be compared: its array's device, and its legs' devices by extent.
-    `length_bytes` is the length of the volume's data."""
+    `length_bytes` is the length of the volume's data. With `parity`, only md can compare them."""
 
     array: str
     length_bytes: int
     legs: tuple[tuple[ExtentId, str], ...]
+    parity: Parity | None = None
 
 
 class SegmentLayout(ABC):
@@ -80,7 +85,7 @@ class SegmentLayout(ABC):
         self, volume: VolumeId, observed: ObservedDevices, segment: int | None = None
     ) -> tuple[DeviceAction, ...]:
         """Returns the actions that remove the devices above the volume's legs, for all segments or
-        for one. The volume need not be in the desired state.
+        for the one with this `array_number`. The volume need not be in the desired state.
         """
         return ()
 

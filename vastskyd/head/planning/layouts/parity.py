@@ -1,0 +1,101 @@
+"""Implements layouts raid5 and raid6 with an md array over the legs and a journal.
+
+The journal is a raid1 segment of its own. It starts before the parity array and stops after it.
+"""
+
+from vastskyd.head.planning.actions import MakeWritable
+from vastskyd.head.planning.layouts.array_legs import is_complete, legs_to_rebuild, legs_to_start
+from vastskyd.head.planning.layouts.contract import Draft
+from vastskyd.head.planning.layouts.md_arrays import (
+    MdLayout,
+    add_member,
+    is_quiet,
+    journal_answers,
+)
+from vastskyd.head.planning.observed import ObservedLeg, ObservedSegment
+from vastskyd.head.planning.parity_actions import (
+    AssembleParity,
+    CreateParity,
+    FindParity,
+    ResumeSync,
+)
+from vastskyd.model.cluster.parity import Parity
+from vastskyd.model.cluster.records import LegState
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.state.quorum import may_acknowledge
+from vastskyd.ports.md import MdArray
+
+
+class ParityLayout(MdLayout):
+    with_parity = True
+
+    def start(self, draft: Draft, segment: ObservedSegment) -> None:
+        spec, parity = segment.spec, _parity(segment)
+        journal = draft.journals[parity.journal].array
+        if journal is None or journal.read_only or not journal_answers(draft, segment):
+            draft.wait(f"segment {spec.index}: its journal is not ready yet")
+            return
+        connected = _connected_legs(draft, segment)
+        in_set = segment.in_state(*segment.assembled_states())
+        others = tuple(
+            leg for extent, leg in connected.items() if spec.initialised and extent not in in_set
+        )
+        # Patiently, since a leg that returns later is rebuilt whole.
+        there = legs_to_start(draft, segment, patient=True, others=len(others))
+        if there is None:
+            return
+        start = (draft.spec.id, spec.index, parity, _devices(there), journal.device)
+        if spec.initialised:
+            absent = set(segment.in_state(LegState.IN_SYNC, LegState.JOINING)) - connected.keys()
+            missing = tuple(leg.node for leg in spec.legs if leg.extent in absent)
+            draft.actions.append(AssembleParity(*start, _devices(others), missing, spec.forced))
+        else:
+            make = FindParity if spec.in_doubt else CreateParity
+            draft.actions.append(make(*start, spec.length_bytes, draft.is_target))
+
+    def maintain(self, draft: Draft, segment: ObservedSegment, array: MdArray) -> None:
+        """Adds one leg at a time: a second one would restart the rebuild of the first."""
+        if array.broken or array.read_only or not journal_answers(draft, segment):
+            return
+        if array.paused:
+            draft.actions.append(ResumeSync(array.device))
+        elif len(array.members) < array.raid_devices and is_quiet(array, draft.observed):
+            waiting = legs_to_rebuild(draft, segment, array)
+            draft.actions += [add_member(segment, array, leg) for leg in waiting[:1]]
+
+    def may_drop(self, segment: ObservedSegment, extent: ExtentId) -> bool:
+        """Unlike raid1, md fails any member, and the array then does not assemble again
+        (drivers/md/raid5.c, raid5_error). So a quorum must work now. While too many legs are
+        unreachable, all of them stay, and I/O resumes with whichever returns first."""
+        parity = _parity(segment)
+        if extent in segment.in_state(LegState.IN_SYNC, LegState.JOINING):
+            rest = [other for other in segment.working() if other != extent]
+            return may_acknowledge(segment.in_state(LegState.IN_SYNC), (), rest, parity)
+        return sum(other != extent for other in segment.active()) >= parity.data_legs
+
+
+def _parity(segment: ObservedSegment) -> Parity:
+    assert segment.spec.parity is not None  # noqa: S101  # the manager sets it with the layout
+    return segment.spec.parity
+
+
+def _devices(legs: tuple[ObservedLeg, ...]) -> tuple[str, ...]:
+    return tuple(leg.device for leg in legs)
+
+
+def _connected_legs(draft: Draft, segment: ObservedSegment) -> dict[ExtentId, ObservedLeg]:
+    observed = draft.observed
+    return {
+        leg.extent: seen
+        for leg in segment.spec.legs
+        if (seen := observed.legs.get(leg.extent)) is not None and observed.works(seen)
+    }
+
+
+def open_journals(draft: Draft) -> None:
+    """Makes each journal writable as soon as it may be: assembling its array replays it."""
+    draft.actions += [
+        MakeWritable(journal.array.device)
+        for journal in draft.journals.values()
+        if journal.array is not None and journal.array.read_only and is_complete(draft, journal)
+    ]

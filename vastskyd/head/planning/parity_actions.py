@@ -1,0 +1,99 @@
+"""Defines the actions that start and sync parity arrays. Each is safe to repeat."""
+
+from contextlib import suppress
+
+from vastskyd.head.planning.actions import DeviceAction, former_members
+from vastskyd.model.cluster.parity import Parity, array_number
+from vastskyd.model.device_names import array_uuid
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.segment_layout import leg_data_length
+from vastskyd.ports.host import Kernel
+from vastskyd.ports.md import ParityGeometry
+
+_LEVELS = {1: 5, 2: 6}
+
+
+class StartParity(DeviceAction, frozen=True):
+    """Starts a segment's parity array from `legs`. `journal` is the journal's raid1 array."""
+
+    volume: VolumeId
+    segment: int
+    parity: Parity
+    legs: tuple[str, ...]
+    journal: str
+
+    @property
+    def uuid(self) -> str:
+        return array_uuid(self.volume, array_number(self.segment, self.parity))
+
+    @property
+    def name(self) -> str:
+        return f"{self.volume}-p{self.parity.journal}"
+
+
+class CreateParity(StartParity, frozen=True):
+    """Creates the array for `length_bytes` of data.
+
+    If it `is_target` of a layout change, an earlier attempt may have left rows with wrong parity.
+    Copying the segment again would not correct them, because a partial write updates the old parity
+    (drivers/md/raid5.c, handle_stripe_dirtying). So md then computes all parity first.
+    """
+
+    length_bytes: int
+    is_target: bool = False
+
+    async def run(self, kernel: Kernel) -> None:
+        parity = self.parity
+        leg_bytes = leg_data_length(self.length_bytes, parity.data_legs)
+        geometry = ParityGeometry(_LEVELS[parity.parity_legs], parity.legs, leg_bytes)
+        zeroed = not self.is_target or not await former_members(kernel, self.uuid, self.legs)
+        await kernel.md.create_parity(
+            self.uuid, self.name, self.legs, self.journal, geometry, zeroed=zeroed
+        )
+
+
+class FindParity(CreateParity, frozen=True):
+    """Like FindArray."""
+
+    async def run(self, kernel: Kernel) -> None:
+        if legs := await former_members(kernel, self.uuid, self.legs):
+            await kernel.md.assemble_parity(self.uuid, self.name, legs, self.journal)
+        else:
+            await super().run(kernel)
+
+
+class AssembleParity(StartParity, frozen=True):
+    """Assembles the array from the legs of the in-sync set.
+
+    If md finds too few of them current, it also gets the `others`: the previous head may have
+    rebuilt one before the manager recorded that. Finally, an array that md has recorded as failed
+    is restored from its newest legs. That waits for the hosts of `missing` legs of the set, which
+    may be newer, unless the user has `forced` the attach.
+    """
+
+    others: tuple[str, ...]
+    missing: tuple[NodeId, ...]
+    forced: bool
+
+    async def run(self, kernel: Kernel) -> None:
+        md, all_legs = kernel.md, (*self.legs, *self.others)
+        for legs in dict.fromkeys((self.legs, all_legs)):
+            with suppress(ConflictError):
+                await md.assemble_parity(self.uuid, self.name, legs, self.journal)
+                return
+        if self.missing and not self.forced:
+            raise ConflictError(
+                f"segment {self.segment}: fewer than {self.parity.data_legs} of the connected legs"
+                f" are up to date; waiting for {', '.join(self.missing)}"
+            )
+        # In the absence of a newer leg, one that has long left the set could pass for the newest.
+        legs = self.legs if self.missing else all_legs
+        await md.assemble_parity(self.uuid, self.name, legs, self.journal, force=True)
+
+
+class ResumeSync(DeviceAction, frozen=True):
+    array: str
+
+    async def run(self, kernel: Kernel) -> None:
+        await kernel.md.resume_sync(self.array)
