@@ -84,6 +84,9 @@ def test_contradictory_options_are_refused() -> None:
             (to(RAID6, legs=4), "ask for 5 to 10"),
         ):
             assert words in await refusal(cluster, request, InvalidError)
+        await cluster.create("mirrored", 8 * MIB)
+        scrub = requests.ScrubVolume(volume="mirrored", rewrite_parity=True)
+        assert "no parity to rewrite" in await refusal(cluster, scrub, ConflictError)
         more = requests.SetCopies(volume="v", copies=2)
         assert "--layout raid1 --copies 2" in await refusal(cluster, more, ConflictError)
         assert "has 2+1 legs" in await refusal(cluster, to(Layout.LINEAR), ConflictError)

@@ -294,6 +294,11 @@ def scrub_volume(context: PlanningContext, request: ScrubVolume) -> Job:
             f"volume {volume.name} has one copy: there is nothing to compare it with",
             hint="only volumes with two or more copies can be scrubbed",
         )
+    if request.rewrite_parity and not any(segment.parity for segment in volume.segments):
+        raise ConflictError(
+            f"volume {volume.name} has no parity to rewrite",
+            hint="omit --rewrite-parity: a scrub repairs copies from their majority",
+        )
     if not LAYOUTS[volume.layout].comparable:
         raise ConflictError(
             f"volume {volume.name} has layout {volume.layout}, whose copies cannot be compared",
@@ -311,4 +316,4 @@ def scrub_volume(context: PlanningContext, request: ScrubVolume) -> Job:
             f"volume {volume.name} is being scrubbed",
             hint=f"wait for it to finish: `vastskyctl job wait {volume.scrub.job}`",
         )
-    return begin_scrub(context, volume, attachment)
+    return begin_scrub(context, volume, attachment, rewrite_parity=request.rewrite_parity)

@@ -11,7 +11,12 @@ from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.migration import worst_leg
 from vastskyd.manager.rules.redundancy import answering_legs, remove_leg, start_rebuild
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
-from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
+from vastskyd.manager.state.context import (
+    PlanningContext,
+    disk_name,
+    placement_policy,
+    segment_name,
+)
 from vastskyd.manager.state.geometry import with_own_layout
 from vastskyd.manager.state.leg_status import leg_statuses, reachable, recorded_legs, volume_status
 from vastskyd.manager.state.placement import PlacedExtent, describe_legs
@@ -227,7 +232,9 @@ def add_missing_legs(context: PlanningContext, volume_id: VolumeId, index: int) 
         if segment.initialised and volume.attachment is not None:
             start_rebuild(context, volume, segment, extent.id)
         where = disk_name(context.records.disks[placed.disk])
-        message = f"volume {volume.name}, segment {index}: a leg is added on {where}"
+        message = (
+            f"volume {volume.name}, {segment_name(volume, segment)}: a leg is added on {where}"
+        )
         context.event(Severity.INFO, "leg-added", volume.id, message)
     return True
 

@@ -27,7 +27,7 @@ from vastskyd.manager.state.pools import STEP_MIN_BYTES, thin_data_bytes, thin_s
 from vastskyd.manager.state.sector_sizes import can_hold, sector_bytes
 from vastskyd.manager.state.shortage import fewer_legs_hint
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity
+from vastskyd.model.cluster.parity import Parity, next_journal
 from vastskyd.model.cluster.records import Layout, Leg, LegState, Segment, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.units import align_down, align_up, format_above, format_size
@@ -91,10 +91,7 @@ def new_segments(
 
 
 def _with_journal(context: PlanningContext, volume: Volume, placed: PlacedSegment) -> Volume:
-    """Indexes are used in turn, because a head may still have the arrays of a released one."""
-    used = {journal.index for journal in volume.journals}
-    later = range(max(volume.last_journal + 1, JOURNAL_INDEXES.start), JOURNAL_INDEXES.stop)
-    index = next(each for each in chain(later, JOURNAL_INDEXES) if each not in used)
+    index = next_journal(volume.last_journal, {journal.index for journal in volume.journals})
     journal = Segment(
         index=index,
         length_bytes=placed.length_bytes,

@@ -21,21 +21,18 @@ from operator import itemgetter
 
 import msgspec
 
+from vastskyd.model.cluster.parity import journal_copies, journal_length
 from vastskyd.model.cluster.records import FailureDomain
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.ondisk.disk_metadata import EXTENTS_MAX
 from vastskyd.model.segment_layout import extent_length
-from vastskyd.model.units import GRAIN_BYTES, MIB, SECTOR_BYTES, align_up
+from vastskyd.model.units import GRAIN_BYTES, SECTOR_BYTES
 
 SEGMENTS_MAX = 256
 POOL_SEGMENTS_MAX = 1024
 """The limit for a volume with a pool, which adds segments beyond SEGMENTS_MAX."""
 # Disks count as equally empty if they differ by at most this many extents of the new length.
 _SLACK_EXTENTS = 2
-
-_JOURNAL_MIN_BYTES = 8 * MIB
-_JOURNAL_MAX_BYTES = 64 * MIB
-_JOURNAL_SHARE = 16
 
 
 class Location(msgspec.Struct, frozen=True):
@@ -144,12 +141,6 @@ class PlacedSegment(msgspec.Struct, frozen=True):
         return self.extents if self.journal is None else (*self.extents, *self.journal.extents)
 
 
-def journal_length(data_bytes: int) -> int:
-    """Returns the length of the journal of a segment with this much data."""
-    share_bytes = align_up(data_bytes // _JOURNAL_SHARE)
-    return max(_JOURNAL_MIN_BYTES, min(share_bytes, _JOURNAL_MAX_BYTES))
-
-
 def describe_legs(legs: int, parity_legs: int = 0) -> str:
     """Describes the legs of a segment.
 
@@ -192,8 +183,7 @@ class PlacementPolicy(msgspec.Struct, frozen=True):
 
     @property
     def journal_copies(self) -> int:
-        """The fewest that leave a recovery quorum after as many failures as the parity allows."""
-        return 2 * self.parity_legs
+        return journal_copies(self.parity_legs)
 
     @property
     def described(self) -> str:

@@ -1,13 +1,19 @@
 """Defines the geometry of segments with parity, and the numbers of their journals and arrays."""
 
+from collections.abc import Container
+from itertools import chain
 from typing import Final
 
 from vastskyd.model.record import SparseRecord
+from vastskyd.model.units import MIB, align_up
 
 JOURNAL_INDEXES: Final = range(5000, 10_000)
 """The segment indexes of journals. Data segments stay below, and device names allow four digits."""
 
 _JOURNAL_SHIFT: Final = 16
+_JOURNAL_MIN_BYTES: Final = 8 * MIB
+_JOURNAL_MAX_BYTES: Final = 64 * MIB
+_JOURNAL_SHARE: Final = 16
 
 
 class Parity(SparseRecord):
@@ -28,6 +34,28 @@ class Parity(SparseRecord):
 def is_journal(index: int) -> bool:
     """Returns whether the segment with this index is a journal."""
     return index in JOURNAL_INDEXES
+
+
+def journal_length(data_bytes: int) -> int:
+    """Returns the length of the journal of a segment with this much data."""
+    share_bytes = align_up(data_bytes // _JOURNAL_SHARE)
+    return max(_JOURNAL_MIN_BYTES, min(share_bytes, _JOURNAL_MAX_BYTES))
+
+
+def journal_copies(parity_legs: int) -> int:
+    """Returns the fewest copies that leave a recovery quorum after `parity_legs` failures."""
+    return 2 * parity_legs
+
+
+def next_journal(last: int, used: Container[int]) -> int:
+    """Returns the index of a new journal. Indexes are used in turn, because a head may still have
+    the arrays of a released one.
+
+    >>> next_journal(0, ()), next_journal(5003, ()), next_journal(9999, (5000,))
+    (5000, 5004, 5001)
+    """
+    later = range(max(last + 1, JOURNAL_INDEXES.start), JOURNAL_INDEXES.stop)
+    return next(each for each in chain(later, JOURNAL_INDEXES) if each not in used)
 
 
 def array_number(index: int, parity: Parity | None) -> int:
