@@ -13,18 +13,42 @@ SLOTS = 16
 SIZE = SLOTS * 3 * writer.BLOCK_BYTES
 
 
-@pytest.fixture
-def written(tmp_path: Path) -> argparse.Namespace:
-    """A file that was written to for a while."""
-    arguments = argparse.Namespace(
+def arguments_in(tmp_path: Path, size: int = 0, filled: int = 0) -> argparse.Namespace:
+    return argparse.Namespace(
         target=tmp_path / "blocks",
         notes=tmp_path / "notes",
         stop=tmp_path / "stop",
         slots=SLOTS,
-        size=SIZE,
+        size=size,
+        filled=filled,
         pause=0.0,
         first=0,
     )
+
+
+@pytest.fixture
+def written(tmp_path: Path) -> argparse.Namespace:
+    """A file that was written to for a while."""
+    return write_for_a_while(arguments_in(tmp_path, size=SIZE))
+
+
+@pytest.fixture
+def filled(tmp_path: Path) -> argparse.Namespace:
+    """A file that was filled, and not written to yet."""
+    arguments = arguments_in(tmp_path, filled=writer.PIECE_BYTES)
+    arguments.target.touch()
+    arguments.notes.touch()
+    writer.fill(arguments)
+    return arguments
+
+
+def overwrite(arguments: argparse.Namespace, offset: int, block: bytes) -> None:
+    with arguments.target.open("r+b") as target:
+        target.seek(offset)
+        target.write(block)
+
+
+def write_for_a_while(arguments: argparse.Namespace) -> argparse.Namespace:
     thread = threading.Thread(target=writer.write, args=(arguments,))
     thread.start()
     end = time.monotonic() + 30
@@ -47,9 +71,7 @@ def test_every_place_is_used() -> None:
 
 def test_an_older_block_is_a_lost_write(written: argparse.Namespace) -> None:
     slot, number = next(iter(writer.last_acknowledged(written.notes, SLOTS).items()))
-    with written.target.open("r+b") as target:
-        target.seek(writer.slot_offset(slot, SLOTS, SIZE))
-        target.write(writer.make_block(number - SLOTS))
+    overwrite(written, writer.slot_offset(slot, SLOTS, SIZE), writer.make_block(number - SLOTS))
     assert writer.verify(written) == 1
 
 
@@ -61,6 +83,37 @@ def test_a_flipped_bit_is_a_lost_write(written: argparse.Namespace) -> None:
         target.seek(-1, 1)
         target.write(bytes([byte ^ 4]))
     assert writer.verify(written) == 1
+
+
+def test_filled_target_is_intact_after_writes_and_growth(filled: argparse.Namespace) -> None:
+    write_for_a_while(filled)
+    overwrite(filled, 2 * writer.PIECE_BYTES, bytes(writer.BLOCK_BYTES))
+    assert writer.verify(filled) == 0
+
+
+@pytest.mark.parametrize(
+    ("offset", "block", "status"),
+    [
+        (writer.BLOCK_BYTES, bytes(writer.BLOCK_BYTES), 1),
+        (writer.BLOCK_BYTES, writer.make_block(0), 1),
+        (0, writer.filler_at(SLOTS * writer.BLOCK_BYTES), 1),
+        (0, writer.make_block(1), 1),
+        (0, writer.make_block(0), 0),
+    ],
+    ids=["zeroed", "outside-the-slots", "misplaced-filler", "wrong-slot", "unacknowledged-write"],
+)
+def test_blocks_without_an_acknowledged_write_are_checked(
+    filled: argparse.Namespace, offset: int, block: bytes, status: int
+) -> None:
+    overwrite(filled, offset, block)
+    assert writer.verify(filled) == status
+
+
+def test_filler_in_place_of_an_acknowledged_block_is_a_lost_write(
+    filled: argparse.Namespace,
+) -> None:
+    filled.notes.write_bytes(writer.NOTE.pack(0, 1.0, 1.5))
+    assert writer.verify(filled) == 1
 
 
 def test_a_note_cut_short_does_not_count(tmp_path: Path) -> None:

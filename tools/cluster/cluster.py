@@ -92,6 +92,7 @@ class Writer:
         size: int = 0,
         slots: int = SLOTS,
         pause_s: float = PAUSE_S,
+        filled_bytes: int = 0,
     ) -> None:
         self.guest = guest
         self._tag = tag
@@ -100,10 +101,17 @@ class Writer:
         self.slots = slots
         self._size = size
         self._pause_s = pause_s
+        self._filled_bytes = filled_bytes
         self.notes = f"{NOTES}/{tag}"
         self._stop = f"{PROGRAMS}/stop-{tag}"
         self._running: Future[Result] | None = None
         self._again = False
+
+    def fill(self) -> Writer:
+        """Writes the first `filled_bytes`, all of which `verify` then checks."""
+        command = f"python3 {PROGRAMS}/writer.py fill --filled {self._filled_bytes} {self._target}"
+        self.guest.run(command, 180)
+        return self
 
     def begin(self) -> Writer:
         again = self._again
@@ -114,7 +122,7 @@ class Writer:
         self._running = self.guest.begin(
             f"rm -f {self._stop}; exec python3 {PROGRAMS}/writer.py write --notes {self.notes}"
             f" --stop {self._stop} --slots {self.slots} --first {self._first}"
-            f" --pause {self._pause_s} {size}"
+            f" --pause {self._pause_s} --filled {self._filled_bytes} {size}"
             f" {self._target}",
             timeout_s=WRITER_LIMIT_S,
         )
@@ -127,7 +135,12 @@ class Writer:
     def moved_to(self, guest: Guest) -> Writer:
         """One that goes on elsewhere, with numbers that this one never comes to."""
         moved = Writer(
-            guest, self._target, f"{self._tag}+", slots=self.slots, pause_s=self._pause_s
+            guest,
+            self._target,
+            f"{self._tag}+",
+            slots=self.slots,
+            pause_s=self._pause_s,
+            filled_bytes=self._filled_bytes,
         )
         moved._earlier = (*self._earlier, self)
         return moved
@@ -139,6 +152,10 @@ class Writer:
             return self._running.result(limit_s)
         except CommandError as error:
             return error.result
+
+    @property
+    def has_ended(self) -> bool:
+        return self._running is not None and self._running.done()
 
     def check(self) -> None:
         """It runs still: an I/O error would have ended it."""
@@ -193,10 +210,10 @@ class Writer:
         reader.put(notes, b"".join(writer.guest.get(writer.notes) for writer in told))
         command = (
             f"python3 {PROGRAMS}/writer.py verify --notes {notes}"
-            f" --slots {self.slots} {self._target}"
+            f" --slots {self.slots} --filled {self._filled_bytes} {self._target}"
         )
         result = reader.run(command, timeout_s=180, check=False)
-        require(result.exit == 0, f"acknowledged writes were lost: {result.stdout}{result.stderr}")
+        require(result.exit == 0, f"data was lost: {result.stdout}{result.stderr}")
 
 
 class Cluster:
@@ -228,11 +245,14 @@ class Cluster:
         return next(disk for disk in self.hosts.disks() if disk.serial == serial)
 
     def leg_disks(self, volume: str) -> list[tuple[str, str]]:
+        return self.disks_of(*self.volume(volume).segments)
+
+    def disks_of(self, *segments: views.SegmentView) -> list[tuple[str, str]]:
         """(host, the lab's name of the disk) of each leg."""
         by_place = {(disk.node, disk.path): disk.serial for disk in self.hosts.disks()}
         return [
             (leg.node, by_place[(leg.node, leg.disk_path)].removeprefix(f"{leg.node}-"))
-            for segment in self.volume(volume).segments
+            for segment in segments
             for leg in segment.legs
         ]
 
@@ -458,8 +478,13 @@ def unite(hosts: Hosts, disk: str) -> None:
         lab[name].run(f"vastskyctl join {token} {hosts.addresses(name)}", 90)
     eventually("all hosts are online", lambda: hosts.online() == len(names), 60)
     for name in names:
-        enrol = f"vastskyctl disk enrol {lab[name].disk_link(disk)}"
-        eventually("its disk is enrolled", lambda n=name, e=enrol: lab[n].run(e, 90), 60)
+        enrol(lab[name], disk)
+
+
+def enrol(guest: Guest, *disks: str) -> None:
+    """Enrols the disks as soon as their host has reported them."""
+    command = f"vastskyctl disk enrol {' '.join(map(guest.disk_link, disks))}"
+    eventually(f"the disks of {guest.name} are enrolled", partial(guest.run, command, 90), 60)
 
 
 def make_cluster(

@@ -7,6 +7,10 @@ a place that jumps about with n, so that all of the target is written to at any 
 acknowledged when fdatasync has returned; only then its number is noted, in a file that is kept
 elsewhere. At the end each place must hold the last block acknowledged there, or a later one that
 was on its way.
+
+With parity, a torn write can also damage blocks that nobody wrote to. `fill` therefore gives each
+block of the first `--filled` bytes its own content. The places then lie in that range, even if the
+target grows, and `verify` checks all of it.
 """
 
 import argparse
@@ -26,6 +30,8 @@ HEAD = struct.Struct("<8sQ")  # magic, number
 DIGEST_BYTES = 16
 NOTE = struct.Struct("<Qdd")  # number, when it was begun and acknowledged (monotonic seconds)
 STRIDE = 797  # prime, so that it meets every place whatever SLOTS is
+FILLER = 1 << 62  # the number of the first block that `fill` writes; no writer reaches it
+PIECE_BYTES = 1 << 20
 
 
 def make_block(number: int) -> bytes:
@@ -90,6 +96,42 @@ def sync_directory(path: Path) -> None:
     os.close(descriptor)
 
 
+def fill(arguments: argparse.Namespace) -> int:
+    target, _ = open_target(arguments.target, os.O_RDWR)
+    aligned = mmap.mmap(-1, PIECE_BYTES)
+    for start in range(0, arguments.filled, PIECE_BYTES):
+        aligned[:] = b"".join(map(filler_at, range(start, start + PIECE_BYTES, BLOCK_BYTES)))
+        if os.pwritev(target, [aligned], start) != PIECE_BYTES:
+            raise OSError(f"the write at {start} was cut short")
+    os.fdatasync(target)
+    return 0
+
+
+def filler_at(offset: int) -> bytes:
+    return make_block(FILLER + offset // BLOCK_BYTES)
+
+
+def damaged_blocks(target: int, filled_bytes: int, slots: int) -> Iterator[int]:
+    """Yields the offsets that hold neither their filler nor a block that belongs there."""
+    places = {slot_offset(slot, slots, filled_bytes): slot for slot in range(slots)}
+    aligned = mmap.mmap(-1, PIECE_BYTES)
+    for start in range(0, filled_bytes, PIECE_BYTES):
+        if os.preadv(target, [aligned], start) != PIECE_BYTES:
+            raise OSError(f"the read at {start} was cut short")
+        for offset in range(start, start + PIECE_BYTES, BLOCK_BYTES):
+            block = aligned[offset - start : offset - start + BLOCK_BYTES]
+            if block != filler_at(offset):
+                number = written_number(block)
+                if number is None or slot_of(number, slots) != places.get(offset):
+                    yield offset
+
+
+def written_number(block: bytes) -> int | None:
+    """Returns the number of a block from `write`, and None for anything else."""
+    number = number_of(block)
+    return None if number is None or number >= FILLER else number
+
+
 def write(arguments: argparse.Namespace) -> int:
     """Write until the stop file is there. An error ends it: there must be none.
 
@@ -101,6 +143,7 @@ def write(arguments: argparse.Namespace) -> int:
             os.posix_fallocate(made.fileno(), 0, arguments.size)
             os.fsync(made.fileno())
     target, target_bytes = open_target(arguments.target, os.O_RDWR)
+    target_bytes = arguments.filled or target_bytes
     aligned = mmap.mmap(-1, BLOCK_BYTES)
     number = arguments.first
     if arguments.notes.exists():
@@ -125,16 +168,19 @@ def write(arguments: argparse.Namespace) -> int:
 def verify(arguments: argparse.Namespace) -> int:
     """Read all slots; those that do not hold what was acknowledged are named."""
     target, target_bytes = open_target(arguments.target, os.O_RDONLY)
+    target_bytes = arguments.filled or target_bytes
     aligned = mmap.mmap(-1, BLOCK_BYTES)
     lost = []
     wanted = last_acknowledged(arguments.notes, arguments.slots)
     for slot, number in sorted(wanted.items()):
         os.preadv(target, [aligned], slot_offset(slot, arguments.slots, target_bytes))
-        found = number_of(bytes(aligned))
+        found = written_number(bytes(aligned))
         if found is None or found < number or slot_of(found, arguments.slots) != slot:
             lost.append({"slot": slot, "acknowledged": number, "found": found})
-    print(json.dumps({"slots": len(wanted), "lost": lost[:20], "lost_count": len(lost)}))
-    return 1 if lost else 0
+    damaged = list(damaged_blocks(target, arguments.filled, arguments.slots))
+    report = {"slots": len(wanted), "lost": lost[:20], "lost_count": len(lost)}
+    print(json.dumps(report | {"damaged": damaged[:20], "damaged_count": len(damaged)}))
+    return 1 if lost or damaged else 0
 
 
 def show(arguments: argparse.Namespace) -> int:
@@ -145,14 +191,17 @@ def show(arguments: argparse.Namespace) -> int:
 def main() -> int:
     top = argparse.ArgumentParser(description=__doc__)
     commands = top.add_subparsers(required=True)
-    for name, do in (("write", write), ("verify", verify), ("show", show)):
+    for name, do in (("write", write), ("verify", verify), ("show", show), ("fill", fill)):
         made = commands.add_parser(name)
         made.set_defaults(do=do)
-        made.add_argument("--notes", type=Path, required=True)
+        if name != "fill":
+            made.add_argument("--notes", type=Path, required=True)
         if name == "show":
             continue
         made.add_argument("target", type=Path)
-        made.add_argument("--slots", type=int, required=True)
+        made.add_argument("--filled", type=int, default=0, help="bytes; a multiple of 1 MiB")
+        if name != "fill":
+            made.add_argument("--slots", type=int, required=True)
         if name == "write":
             made.add_argument("--size", type=int, default=0, help="make a file of so many bytes")
             made.add_argument("--first", type=int, default=0, help="the first block's number")
