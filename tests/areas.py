@@ -26,6 +26,9 @@ AREAS = {
         "kernel/md/ ports/md.py raid1.py array_legs.py scrub resync redundancy.py",
         "kernel[md] /test_scrub_ /test_resync_ /test_own_disk_ /test_matrix_storage_",
     ),
+    "parity": Area(
+        "parity kernel/md/ ports/md.py array_legs.py quorum.py layout_changes.py", "/test_parity_"
+    ),
     "dm": Area(
         "devicemapper dm_mirror.py layout_changes.py copy_changes.py grow",
         "kernel[dm] /test_mirror_ /test_copies_ /test_growth_",

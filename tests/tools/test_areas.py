@@ -11,7 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 def test_change_to_md_selects_the_md_tests():
-    assert areas_of(["vastskyd/kernel/md/bitmap.py"]) == {"md", "smoke"}
+    assert areas_of(["vastskyd/kernel/md/bitmap.py"]) == {"md", "parity", "smoke"}
 
 
 def test_change_to_the_manual_selects_nothing():
