@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from tools.bench import control, data_path, partners, rebuild, scale, shares, snapshots
+from tools.bench import control, data_path, parity, partners, rebuild, scale, shares, snapshots
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.lab.lab import Lab
 from vastskyd.model.api import views
@@ -62,6 +62,7 @@ def main() -> int:
     parser.add_argument("--encryption", choices=["tls", "none"], default="none", help="with --data")
     parser.add_argument("--partners", action="store_true", help="each transport, and DRBD")
     parser.add_argument("--rebuild", action="store_true", help="rebuild rate after a disk loss")
+    parser.add_argument("--parity", action="store_true", help="raid5, raid1 and md built by hand")
     parser.add_argument("--control", action="store_true", help="create, attach, detach, delete")
     parser.add_argument("--snapshots", action="store_true", help="snapshot write amplification")
     parser.add_argument("--shares", action="store_true", help="NFS and SMB throughput")
@@ -77,6 +78,9 @@ def main() -> int:
         return 0
     if options.rebuild:
         rebuild.run(options.deb)
+        return 0
+    if options.parity:
+        parity.run(options.deb, options.rounds, Path("build"))
         return 0
     if options.control:
         control.run(options.deb, options.rounds, Path("build"))
