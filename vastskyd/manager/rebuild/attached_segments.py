@@ -3,9 +3,10 @@
 import msgspec
 
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent
+from vastskyd.manager.rebuild.parity import leg_count
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import ExtentId
-from vastskyd.model.ondisk.disk_metadata import ExtentRecordState
+from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
 from vastskyd.model.protocol.host_inventory import SegmentInventory
 from vastskyd.model.state.desired_state import LegLocation
 
@@ -27,13 +28,13 @@ def attached_legs(
     locations: tuple[LegLocation, ...],
     found: tuple[LocatedExtent, ...],
     reported: SegmentInventory,
-    copies: int,
+    config: ExtentRecord,
 ) -> AttachedLegs:
     """Returns the segment's legs as its head reports them.
 
     The legs in the head's array hold all acknowledged writes; all other legs have left the in-sync
     set. An array member that the disks do not yet record as joining becomes joining, unless the set
-    would otherwise be empty.
+    would otherwise not hold the data.
     """
     by_extent = {location.extent: location for location in locations}
     for each in found:
@@ -45,11 +46,12 @@ def attached_legs(
         if extent not in by_extent or _is_lost(inventories, by_extent[extent])
     ]
     members = [h.extent for h in locations if h.state in CURRENT and h.extent in reported.in_sync]
+    needed = 1 if config.parity is None else config.parity.data_legs
     used: list[LegLocation] = []
     others: list[LegLocation] = []
     for location in by_extent.values():
         if location.extent in reported.in_sync:
-            committed = not members or location.extent in members
+            committed = len(members) < needed or location.extent in members
             state = LegState.IN_SYNC if committed else LegState.JOINING
             used.append(msgspec.structs.replace(location, state=state))
         else:
@@ -57,7 +59,9 @@ def attached_legs(
                 msgspec.structs.replace(location, state=_state_out(inventories, location))
             )
     others.sort(key=lambda location: location.state is not LegState.BEHIND)
-    return AttachedLegs((*used, *others[: max(0, copies - len(used))]), tuple(unexplained))
+    return AttachedLegs(
+        (*used, *others[: max(0, leg_count(config) - len(used))]), tuple(unexplained)
+    )
 
 
 def _state_out(inventories: InventoryIndex, location: LegLocation) -> LegState:

@@ -15,9 +15,13 @@ the head's md writes to.
 The epoch is on the disks before the first export, so a segment without an epoch was never written
 to. If it has an epoch but is not recorded as initialised, it may or may not have an array; its legs
 show which, if all of them are found.
+
+A segment with parity needs only as many legs as it has data legs, even in doubt: they include one
+that has recorded the loss of any other. Its journal is rebuilt like any mirrored segment. A journal
+that no segment names belonged to an unfinished layout change, and is released with its legs.
 """
 
-from collections.abc import Callable
+from collections.abc import Mapping
 
 import msgspec
 
@@ -29,27 +33,36 @@ from vastskyd.manager.rebuild.attached_segments import (
 )
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent
+from vastskyd.manager.rebuild.parity import (
+    as_journal,
+    journal_indexes,
+    leg_count,
+    volume_layout,
+    with_parity,
+)
 from vastskyd.manager.rebuild.settings import settle_services, with_settings
+from vastskyd.manager.rebuild.unfinished import completed
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
+from vastskyd.manager.state.context import segment_name
+from vastskyd.manager.state.geometry import with_own_layout
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import (
-    DEFAULT_LAYOUT,
     Attachment,
     AttachmentState,
     DiskState,
     Extent,
     ExtentState,
     Leg,
-    LegState,
     Role,
     Segment,
     Transport,
     Volume,
     VolumeState,
 )
-from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
 from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInventory
 from vastskyd.model.revisions import epoch_after_rebuild, revision_after_rebuild
@@ -116,26 +129,31 @@ class _Rebuilding:
         newest = max(found, key=lambda f: (f.record.set_revision, f.record.id)).record
         epoch = self._inventories.epoch(volume)
         attachment, stack = self._attachment(volume, epoch)
-        count = max(newest.segments, *(f.record.segment + 1 for f in found))
-        segments = tuple(
-            self._segment(volume, index, newest, epoch, stack) for index in range(count)
-        )
-        layout = newest.layout
-        if newest.copies > 1 and not LAYOUTS[layout].redundant:
-            layout = DEFAULT_LAYOUT  # the volume was being converted to a redundant layout
-        segments = tuple(
-            msgspec.structs.replace(s, layout=None if s.layout is layout else s.layout)
-            for s in segments
-        )
-        segments = self._without_unready(segments, found)
+        layout = volume_layout(newest)
+        data = [f.record.segment for f in found if not is_journal(f.record.segment)]
+        count = max(newest.segments, max(data, default=0) + 1)
+        segments = tuple(self._segment(volume, index, epoch, stack) for index in range(count))
+        segments = with_parity(segments, layout, newest.copies, journal_indexes(found))
+        journals = {
+            index: self._segment(volume, index, epoch, stack)
+            for index in sorted(each.parity.journal for each in segments if each.parity)
+        }
+        segments = self._without_unready(segments, journals, found)
         # Volumes only grow, and disks that were offline still record an older size.
-        of_these = [f.record for f in found if f.record.segment < len(segments)]
-        size_bytes = max(record.volume_size_bytes for record in of_these)
+        dropped = range(len(segments), count)
+        size_bytes = max(
+            f.record.volume_size_bytes for f in found if f.record.segment not in dropped
+        )
         segments = _with_lengths(segments, size_bytes)
-        unseen = any(self._is_unseen(leg.extent) for s in segments for leg in s.legs)
+        parts = (
+            *segments,
+            *(as_journal(journals[s.parity.journal], s, s.parity) for s in segments if s.parity),
+        )
+        unseen = any(self._is_unseen(leg.extent) for s in parts for leg in s.legs)
         name = self._free_name(newest.volume_name, volume)
         if epoch == 0:
-            segments = self._completed(name, segments, newest.copies)
+            parts = self._completed(name, parts, newest.copies)
+        segments = parts[: len(segments)]
         before = self._source.before.volumes.get(volume)
         rebuilt = Volume(
             id=volume,
@@ -143,7 +161,7 @@ class _Rebuilding:
             size_bytes=size_bytes,
             copies=newest.copies,
             layout=layout,
-            state=self._volume_state(segments),
+            state=self._volume_state(parts),
             segments=segments,
             epoch=epoch_after_rebuild(epoch) if unseen and attachment is None else epoch,
             attachment=attachment,
@@ -152,11 +170,13 @@ class _Rebuilding:
             backups=() if before is None else before.backups,
             pool=_pool(found, segments),
             sector_bytes=newest.sector_bytes,
+            journals=parts[len(segments) :],
+            last_journal=max((*journal_indexes(found), *journals), default=0),
         )
-        self._put_with_settings(rebuilt, found, stack)
-        for segment in segments:
+        self._put_with_settings(_with_own_layouts(rebuilt), found, stack)
+        for segment in parts:
             if not segment.legs:
-                self._missing.append(f"volume {name}: no leg of segment {segment.index}")
+                self._missing.append(f"volume {name}: no leg of {segment_name(rebuilt, segment)}")
 
     def _put_with_settings(
         self, volume: Volume, found: tuple[LocatedExtent, ...], stack: StackInventory | None
@@ -173,7 +193,10 @@ class _Rebuilding:
         self._transaction.put(volume)
 
     def _without_unready(
-        self, segments: tuple[Segment, ...], found: tuple[LocatedExtent, ...]
+        self,
+        segments: tuple[Segment, ...],
+        journals: Mapping[int, Segment],
+        found: tuple[LocatedExtent, ...],
     ) -> tuple[Segment, ...]:
         """Omits the segments of an unfinished growth: the disks of segment 0 do not count them, and
         one of their extents does not exist yet.
@@ -181,8 +204,13 @@ class _Rebuilding:
         counts = [f.record.segments for f in found if f.record.segment == 0]
         count = max(counts, default=len(segments))
         extents = self._transaction.extents
-        new = [leg.extent for segment in segments[count:] for leg in segment.legs]
-        if all(extent in extents for extent in new):
+        more = segments[count:]
+        theirs = [(each, journals[each.parity.journal]) for each in more if each.parity]
+        parts = (*more, *(journal for _, journal in theirs))
+        new = [leg.extent for segment in parts for leg in segment.legs]
+        if all(extent in extents for extent in new) and all(
+            journal.legs or each.initialised for each, journal in theirs
+        ):
             return segments
         for extent in extents.keys() & new:
             released = msgspec.structs.replace(extents[extent], state=ExtentState.RELEASED)
@@ -198,8 +226,8 @@ class _Rebuilding:
         self, name: str, segments: tuple[Segment, ...], copies: int
     ) -> tuple[Segment, ...]:
         after = completed(segments, copies, self._transaction, self._source.new_token)
-        for segment in after:
-            if segment.legs and not segments[segment.index].legs:
+        for segment, before in zip(after, segments, strict=True):
+            if segment.legs and not before.legs:
                 self._new_legs |= {leg.extent for leg in segment.legs}
                 self._notes.append(
                     f"volume {name} was being created and was never attached: no leg of its "
@@ -260,16 +288,11 @@ class _Rebuilding:
     # --- segments ---------------------------------------------------------------------------
 
     def _segment(
-        self,
-        volume: VolumeId,
-        index: int,
-        newest: ExtentRecord,
-        epoch: int,
-        stack: StackInventory | None,
+        self, volume: VolumeId, index: int, epoch: int, stack: StackInventory | None
     ) -> Segment:
         found = self._inventories.segment(volume, index)
         if not found:
-            if stack is not None:
+            if stack is not None and (not is_journal(index) or index in _indexes(stack)):
                 self._block_unseen(volume, index)
             return Segment(index=index, length_bytes=0, legs=(), initialised=True, in_doubt=True)
         config = max(found, key=lambda f: (f.record.set_revision, bool(f.record.legs))).record
@@ -284,8 +307,8 @@ class _Rebuilding:
         reported = None if stack is None else _reported(stack, index, locations)
         if reported is not None and not reported.in_sync and not _was_used(stack, config):
             reported = None
-        if reported is not None:
-            locations = self._as_attached(volume, locations, found, reported, newest.copies)
+        if reported is not None and not _is_broken(reported, config):
+            locations = self._as_attached(volume, locations, found, reported, config)
             revision = revision_after_rebuild(revision)
         transports = self._inventories.transports(volume)
         for location in locations:
@@ -307,6 +330,8 @@ class _Rebuilding:
             in_doubt=in_doubt,
             layout=config.layout,
             map_bytes=config.map_bytes,
+            parity=config.parity,
+            copies=0 if config.parity else leg_count(config),
         )
 
     def _as_attached(
@@ -315,9 +340,9 @@ class _Rebuilding:
         locations: tuple[LegLocation, ...],
         found: tuple[LocatedExtent, ...],
         reported: SegmentInventory,
-        copies: int,
+        config: ExtentRecord,
     ) -> tuple[LegLocation, ...]:
-        legs = attached_legs(self._inventories, locations, found, reported, copies)
+        legs = attached_legs(self._inventories, locations, found, reported, config)
         if not reported.in_sync:
             self._block_unseen(volume, reported.index)
         for extent in legs.unexplained:
@@ -350,9 +375,12 @@ class _Rebuilding:
         if there is not None:
             self._put_found(there, keep=True)
             return
-        if (
-            source_volume(location.disk) is not None
-        ):  # an extent of a clone that is still being copied
+        if config.legs and all(each.extent != config.id for each in config.legs):
+            # The record is from the second set of a layout change, whose extents differ in length.
+            traits = LAYOUTS[config.layout]
+            length_bytes = traits.extent_length(config.segment_length_bytes, leg_count(config))
+            config = msgspec.structs.replace(config, length_bytes=length_bytes)
+        if source_volume(location.disk) is not None:  # a clone that is still being copied
             length_bytes = guarded_length(config.segment_length_bytes)
             config = msgspec.structs.replace(config, length_bytes=length_bytes)
             state, wipe_first = ExtentState.READY, False
@@ -487,8 +515,27 @@ def _was_used(stack: StackInventory | None, config: ExtentRecord) -> bool:
 
     It cannot have if the segment belongs to an unfinished growth.
     """
-    known = () if stack is None else tuple(segment.index for segment in stack.segments)
-    return config.segment <= max(known, default=config.segment) and config.initialised
+    known = [] if stack is None else [each for each in _indexes(stack) if not is_journal(each)]
+    is_mapped = is_journal(config.segment) or config.segment <= max(known, default=config.segment)
+    return is_mapped and config.initialised
+
+
+def _indexes(stack: StackInventory) -> list[int]:
+    return [segment.index for segment in stack.segments]
+
+
+def _is_broken(reported: SegmentInventory, config: ExtentRecord) -> bool:
+    """Returns whether md has failed too many legs. The set that the disks record is needed then."""
+    return config.parity is not None and len(reported.in_sync) < config.parity.data_legs
+
+
+def _with_own_layouts(volume: Volume) -> Volume:
+    """Returns the volume in which only the segments that await a conversion have a layout."""
+    segments = tuple(
+        with_own_layout(volume, each, volume.layout_of(each), volume.copies_of(each))
+        for each in volume.segments
+    )
+    return msgspec.structs.replace(volume, segments=segments)
 
 
 def _reported(
@@ -516,41 +563,3 @@ def _with_lengths(segments: tuple[Segment, ...], size_bytes: int) -> tuple[Segme
         else segment
         for segment in segments
     )
-
-
-def completed(
-    segments: tuple[Segment, ...],
-    copies: int,
-    records: ClusterState,
-    new_token: Callable[[int], str],
-) -> tuple[Segment, ...]:
-    """Completes a volume that was being created and never had an epoch. Segments that were not
-    found get new legs, which are placed like lost ones. `records` has the known extents."""
-    if not any(_is_whole(segment, records) for segment in segments):
-        return segments
-    return tuple(
-        segment if segment.legs else _new_legs(segment, copies, new_token) for segment in segments
-    )
-
-
-def _is_whole(segment: Segment, records: ClusterState) -> bool:
-    recovery_set = [leg.extent for leg in segment.legs if leg.state in CURRENT]
-    return bool(recovery_set) and all(_is_there(extent, records) for extent in recovery_set)
-
-
-def _is_there(extent: ExtentId, records: ClusterState) -> bool:
-    record, disk = records.extents.get(extent), records.disk_of(extent)
-    return (
-        record is not None
-        and record.state is not ExtentState.RELEASED
-        and disk is not None
-        and disk.state is not DiskState.UNSEEN
-    )
-
-
-def _new_legs(segment: Segment, copies: int, new_token: Callable[[int], str]) -> Segment:
-    legs = tuple(
-        Leg(extent=ExtentId(new_token(SHORT_ID_DIGITS)), state=LegState.IN_SYNC)
-        for _ in range(copies)
-    )
-    return msgspec.structs.replace(segment, legs=legs, initialised=False, in_doubt=False)
