@@ -9,6 +9,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from tests.model.strategies import descriptions
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, PoolStep, Snapshot, StepKind
 from vastskyd.model.cluster.records import Encryption, Layout, LegState
 from vastskyd.model.cluster.serving import NfsNetwork, Serving, Share, ShareUser
@@ -22,6 +24,7 @@ from vastskyd.model.ondisk.disk_metadata import (
     DELETED_MAX,
     EXTENTS_MAX,
     LEGS_MAX,
+    PARITY_LEGS_MAX,
     SLOT_BYTES,
     SLOT_OFFSETS_BYTES,
     DiskDescription,
@@ -219,6 +222,8 @@ def largest(extents: int) -> DiskDescription:
                 map_bytes=2**64 - 1,
                 pool=Pool(device=2**24 - 1, last=2**24 - 1, mapped=True),
                 sector_bytes=2**16,
+                segment_copies=LEGS_MAX,
+                volume_layout=Layout.RAID6,
             )
             for number in range(extents)
         ),
@@ -233,10 +238,30 @@ def largest(extents: int) -> DiskDescription:
 def test_maximum_number_of_extents_always_fits() -> None:
     written = msgspec.to_builtins(largest(1).extents[0])
     every = {field.encode_name for field in msgspec.structs.fields(ExtentRecord)}
-    assert written.keys() == every - {"settings"}, "members with their defaults take no room"
+    assert written.keys() == every - {"settings", "parity"}, (
+        "members with their defaults take no room"
+    )
     content = encode(largest(EXTENTS_MAX), 2**64 - 1)
     assert len(content) <= SLOT_BYTES
     assert decode(content)[0] == largest(EXTENTS_MAX)
+
+
+def test_widest_parity_fits_without_some_host_names() -> None:
+    parity = Parity(data_legs=8, parity_legs=2, journal=JOURNAL_INDEXES[-1])
+    nameless = msgspec.structs.replace(LEG, node=NodeId(""))
+
+    def with_parity(count: int, leg: LegLocation) -> DiskDescription:
+        bare, legs = largest(count), (leg,) * PARITY_LEGS_MAX
+        changed = (msgspec.structs.replace(e, parity=parity, legs=legs) for e in bare.extents)
+        return msgspec.structs.replace(bare, extents=tuple(changed))
+
+    assert max(legs for each in LAYOUTS.values() for legs in each.legs) == PARITY_LEGS_MAX
+    assert decode(encode(with_parity(500, LEG), 1))[0] == with_parity(500, LEG)
+    stored = decode(encode(with_parity(EXTENTS_MAX, LEG), 2**64 - 1))[0].extents
+    named = sum(each.legs[0] == LEG for each in stored)
+    assert named > 0
+    assert stored[:-named] == with_parity(EXTENTS_MAX, nameless).extents[:-named]
+    assert stored[-named:] == with_parity(EXTENTS_MAX, LEG).extents[-named:]
 
 
 def test_names_of_snapshots_are_left_out_where_they_do_not_fit() -> None:

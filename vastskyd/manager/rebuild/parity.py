@@ -6,9 +6,14 @@ from itertools import chain
 import msgspec
 
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
-from vastskyd.manager.state.placement import journal_length
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity, is_journal, journal_copies
+from vastskyd.model.cluster.parity import (
+    JOURNAL_INDEXES,
+    Parity,
+    is_journal,
+    journal_copies,
+    journal_length,
+)
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout, Segment
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord
 

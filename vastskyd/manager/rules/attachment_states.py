@@ -30,6 +30,7 @@ from vastskyd.model.cluster.records import (
     SERVING,
     Attachment,
     AttachmentState,
+    Leg,
     LegState,
     Segment,
     Severity,
@@ -43,7 +44,7 @@ from vastskyd.model.errors import (
     UnreachableError,
     VastskyError,
 )
-from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, VolumeId
 from vastskyd.model.revisions import revision_after_rebuild
 from vastskyd.model.state.quorum import (
     has_all_writes,
@@ -202,8 +203,11 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
 def _replace_lost_journals(
     context: PlanningContext, volume: Volume, attachment: Attachment
 ) -> Volume:
-    """Gives up the journals of which no in-sync leg is left, if nothing else prevents the attach.
-    They get zeroed legs (redundancy.py), which the head adopts as an empty journal."""
+    """Gives up the journals without a recovery quorum, if nothing else prevents the attach.
+
+    Replaying a stale copy would undo acknowledged writes. A journal gets zeroed legs instead
+    (redundancy.py), which the head adopts as an empty journal.
+    """
     if _has_restarting_host(context, volume) or not all(
         spare_legs(each, len(fenced_legs(context, each, attachment.epoch))) >= 0
         for each in volume.segments
@@ -213,10 +217,12 @@ def _replace_lost_journals(
         if segment.parity is None:
             continue
         journal = volume.segment(segment.parity.journal)
+        fenced = fenced_legs(context, journal, attachment.epoch)
+        is_unwritten = not (journal.initialised or journal.in_doubt)
         if (
-            fenced_legs(context, journal, attachment.epoch)
-            or _may_still_be_fenced(context, journal, [])
-            or not (journal.initialised or journal.in_doubt or journal.in_sync())
+            len(fenced) >= recovery_quorum(max(1, len(recovery_set(journal))))
+            or _may_still_be_fenced(context, journal, fenced)
+            or (is_unwritten and (fenced or not journal.in_sync()))
         ):
             continue
         volume = context.put_segment(volume, _without_legs(context, journal))
@@ -231,8 +237,11 @@ def _replace_lost_journals(
 
 def _without_legs(context: PlanningContext, journal: Segment) -> Segment:
     """Returns the journal as an unwritten one with only failed legs."""
-    lost = tuple(leg.extent for leg in journal.legs)
-    legs = context.with_leg_states(journal, dict.fromkeys(lost, LegState.FAILED)).legs
+    lost = [leg.extent for leg in journal.legs]
+    lost += [
+        ExtentId(context.new_token(SHORT_ID_DIGITS)) for _ in range(journal.copies - len(lost))
+    ]
+    legs = tuple(Leg(extent=each, state=LegState.FAILED, since_s=context.wall_s) for each in lost)
     return msgspec.structs.replace(journal, legs=legs, initialised=False, in_doubt=False)
 
 

@@ -3,6 +3,8 @@
 The segment first gets an additional leg. The old leg stays in the in-sync set until the new one is
 in it, and only then the head drops it, by the quorum rule of the larger set. So the number of legs
 in sync never falls, whatever else fails meanwhile.
+
+An array with parity cannot take an additional leg, so its whole segment is copied to new legs.
 """
 
 from collections import Counter
@@ -10,9 +12,11 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from vastskyd.manager.rules.layout_changes import begin_move, new_legs_fit
 from vastskyd.manager.rules.redundancy import disks_of, remove_leg, start_rebuild
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.leg_status import (
+    is_readable,
     leg_statuses,
     reachable,
     recorded_legs,
@@ -20,6 +24,7 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.manager.state.placement import FreeSpace, Location, PlacedExtent, separation
 from vastskyd.manager.state.sector_sizes import (
+    can_replace,
     place_matching_leg,
     place_replacement,
     sector_size_note,
@@ -55,6 +60,29 @@ def migrate_legs(context: PlanningContext) -> None:
         moves = _moves_per_disk(context)
         for volume_id, index in moving:
             _start_move(context, context.records.volumes[volume_id], index, moves)
+    for volume in context.volumes():
+        for segment in volume.segments if volume.journals else ():
+            _move_parity(context, volume, segment)
+
+
+def _move_parity(context: PlanningContext, volume: Volume, segment: Segment) -> None:
+    """Starts copying a segment with parity to new legs if one of its legs should move."""
+    if segment.parity is None or segment.layout or segment.change or not segment.initialised:
+        return
+    if any(_can_be_evacuated(context, leg) for leg in segment.legs):
+        if is_readable(context, segment):
+            begin_move(context, volume.id, segment.index)
+    elif (
+        volume.user_attachment() is not None
+        and shares_hardware(context, volume, segment)
+        and _all_legs_active(context, volume, segment)
+    ):
+        begin_move(context, volume.id, segment.index, farther_apart=True)
+
+
+def _can_be_evacuated(context: PlanningContext, leg: Leg) -> bool:
+    """Returns whether the leg is to leave a disk that works. A lost leg is replaced instead."""
+    return needs_migration(context, leg.extent) and reachable(context, leg.extent)
 
 
 def leg_to_drop(context: PlanningContext, volume: Volume, segment: Segment) -> ExtentId | None:
@@ -132,10 +160,27 @@ def volumes_without_space(context: PlanningContext, disk: Disk) -> list[Volume]:
     return [
         volume
         for volume, segment, leg in legs_on(context, disk)
-        if LAYOUTS[volume.layout_of(segment)].redundant
+        if _lacks_space(context, volume, segment, leg, spaces)
+    ]
+
+
+def _lacks_space(
+    context: PlanningContext,
+    volume: Volume,
+    segment: Segment,
+    leg: Leg,
+    spaces: Sequence[FreeSpace],
+) -> bool:
+    if segment.parity is not None and not reachable(context, leg.extent):
+        return not can_replace(context, volume, segment, leg.extent, spaces)
+    if segment.parity is not None:  # a change in progress frees its space again
+        is_copying = any(each.change for each in volume.segments)
+        return not is_copying and not new_legs_fit(context, volume, segment)
+    return (
+        LAYOUTS[volume.layout_of(segment)].redundant
         and len(segment.legs) <= volume.copies_of(segment)
         and place_elsewhere(context, volume, segment, leg.extent, spaces) is None
-    ]
+    )
 
 
 def _names(volumes: Iterable[Volume]) -> str:
