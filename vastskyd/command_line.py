@@ -40,6 +40,11 @@ def main() -> None:
         from vastskyd.transports.served import tickle  # noqa: PLC0415 — see above
 
         tickle.run(arguments.tickle)
+    if array := arguments.sync_array or arguments.release_array:
+        from vastskyd.kernel.md import windows  # noqa: PLC0415 — see above
+
+        windows.main(array, release_only=not arguments.sync_array)
+        return
     if arguments.backup_job is not None:
         from vastskyd.backups import job  # noqa: PLC0415 — see above
 
@@ -80,6 +85,19 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--check-config", action="store_true", help="check the configuration and exit"
     )
+    _add_unit_options(parser)
+    _add_install_options(parser)
+    parser.add_argument(
+        "--simulate",
+        action="store_true",
+        help="try Vastsky on a simulated cluster, without root: start a shell, or run -- COMMAND",
+    )
+    parser.add_argument("command", nargs="*", metavar="COMMAND", help="only with --simulate")
+    parser.add_argument("--version", action="version", version=f"vastskyd {__version__}")
+    return parser
+
+
+def _add_unit_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--let-go",
         action="store_true",
@@ -96,15 +114,16 @@ def _parser() -> argparse.ArgumentParser:
         metavar="DIRECTORY",
         help="work on a backup target (run by vastsky-backup-job@.service)",
     )
-    _add_install_options(parser)
     parser.add_argument(
-        "--simulate",
-        action="store_true",
-        help="try Vastsky on a simulated cluster, without root: start a shell, or run -- COMMAND",
+        "--sync-array",
+        metavar="NAME",
+        help="advance the sync of a parity array (run by vastsky-sync@.service)",
     )
-    parser.add_argument("command", nargs="*", metavar="COMMAND", help="only with --simulate")
-    parser.add_argument("--version", action="version", version=f"vastskyd {__version__}")
-    return parser
+    parser.add_argument(
+        "--release-array",
+        metavar="NAME",
+        help="resume the writes that --sync-array has held (run by vastsky-sync@.service)",
+    )
 
 
 def _add_install_options(parser: argparse.ArgumentParser) -> None:

@@ -28,6 +28,7 @@ EXPOSURE_MOST = {
     "vastsky-backup-job@.service": 39,
     "vastsky-smb@.service": 29,
     "vastsky-tickle@.service": 21,
+    "vastsky-sync@.service": 17,
     "vastsky-mount@.service": 47,
     "vastsky-net@.service": 41,
     "vastsky-nfs@.service": 49,
@@ -133,6 +134,12 @@ OPEN = {
         "IPAddressDeny",
         "PrivateUsers",
         "RestrictAddressFamilies_AF_PACKET",
+    },
+    "vastsky-sync@.service": ANY_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_SYS_ADMIN",
+        "CapabilityBoundingSet_CAP_SYS_NICE_RESOURCE",
+        "PrivateUsers",
     },
     "vastsky-gateway@.service": ANY_OPEN
     | {

@@ -37,6 +37,16 @@ def attribute(path: Path | str) -> str | None:
     return content.decode(errors="replace").strip()
 
 
+def first_number(text: str | None) -> int:
+    """Returns the number that an attribute's text begins with, 0 without one.
+
+    >>> first_number("4 (3)"), first_number("none")
+    (4, 0)
+    """
+    first = (text or "").split()[:1]
+    return int(first[0]) if first and first[0].isdigit() else 0
+
+
 def _raise_own_error(path: Path | str, error: OSError) -> None:
     if error.errno in _OWN_ERRORS:
         raise DeviceError(f"{path} cannot be read: {error.strerror}") from error

@@ -6,7 +6,6 @@ layout, iSCSI, NVMe, several managers) report what they lack when they are used.
 
 import os
 import shutil
-import stat
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
@@ -20,6 +19,7 @@ from vastskyd.config.system_paths import (
     find_system_file,
     is_systemd_running,
 )
+from vastskyd.kernel import modules
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.cluster.records import Role
 
@@ -32,7 +32,6 @@ _PACKAGES = {
     "udevadm": ("udev", "systemd-udev"),
     "wipefs": ("util-linux", "util-linux"),
 }
-_MODULES = ("usr/lib/modules", "lib/modules")
 
 
 class Needs(msgspec.Struct):
@@ -99,38 +98,8 @@ def _check_programs(names: list[str], root: Path) -> Iterator[str]:
 
 
 def _check_modules(names: list[str], root: Path) -> Iterator[str]:
-    unloaded = [n for n in names if not os.path.isdir(root / "sys/module" / n.replace("-", "_"))]
-    release = os.uname().release
-    if not unloaded or (index := _module_index(root, release)) is None:
-        return
-    if missing := [name for name in unloaded if f"/{name}.ko".encode() not in index]:
+    if missing := modules.missing(names, root):
         yield (
             f"missing kernel modules: {', '.join(missing)}; install the modules of kernel"
-            f" {release}, or boot the distribution's standard kernel"
+            f" {os.uname().release}, or boot the distribution's standard kernel"
         )
-
-
-def _module_index(root: Path, release: str) -> bytes | None:
-    """Returns the lists of loadable and built-in modules, or None if they cannot be read."""
-    try:
-        if any(_is_hidden(root / directory) for directory in _MODULES):
-            root /= "proc/1/root"
-        for directory in _MODULES:
-            lists = [root / directory / release / n for n in ("modules.dep", "modules.builtin")]
-            if index := b"".join(map(_read, lists)):
-                return index
-    except OSError:
-        return None
-    return b""
-
-
-def _is_hidden(directory: Path) -> bool:
-    """Detects ProtectKernelModules=, which mounts an empty directory with mode 0 here."""
-    return directory.is_dir() and not stat.S_IMODE(directory.stat().st_mode)
-
-
-def _read(path: Path) -> bytes:
-    try:
-        return path.read_bytes()
-    except FileNotFoundError:
-        return b""

@@ -3,7 +3,7 @@
 `mdadm --add` would give the leg a bad block log, and ignores a configuration that forbids it
 (mdadm.c, ConfigFile), so this module does its work. The leg gets a superblock and a bitmap like
 those of an in-sync leg, but with its own device number and no slot (Manage.c, Manage_add; super1.c,
-write_init_super1). Then it is added to the array.
+write_init_super1). Then it is added to the array. A parity array has no bitmap.
 """
 
 import fcntl
@@ -44,14 +44,15 @@ def add_new(array: str, leg: str) -> None:
     if source is None:
         raise DeviceError(f"no leg of {array} is in sync: there is nothing to rebuild {leg} from")
     block = direct_io.read(source, superblock.OFFSET_BYTES, superblock.READ_BYTES)
-    bitmap_at = superblock.OFFSET_BYTES + superblock.bitmap_offset_bytes(block)
-    bitmap = direct_io.read(source, bitmap_at, _BITMAP_PAGE_BYTES)
+    if not superblock.has_journal(block):
+        bitmap_at = superblock.OFFSET_BYTES + superblock.bitmap_offset_bytes(block)
+        bitmap = direct_io.read(source, bitmap_at, _BITMAP_PAGE_BYTES)
+        direct_io.write(leg, bitmap_at, _all_dirty(bitmap))
     places = int((sysfs.attribute(attributes.directory(array) / "raid_disks") or "0").split()[0])
     device = os.open(f"/dev/{array}", os.O_RDONLY | os.O_CLOEXEC)
     try:
         number = _free_number(device, places)
-        data_sectors = (_size_bytes(leg) - MD_DATA_OFFSET_BYTES) // SECTOR_BYTES
-        direct_io.write(leg, bitmap_at, _all_dirty(bitmap))
+        data_sectors = (size_bytes(leg) - MD_DATA_OFFSET_BYTES) // SECTOR_BYTES
         new = superblock.of_new_leg(block, number, data_sectors, os.urandom(16))
         direct_io.write(leg, superblock.OFFSET_BYTES, new)
         major, minor = sysfs.device_number(leg).split(":")
@@ -60,7 +61,7 @@ def add_new(array: str, leg: str) -> None:
         os.close(device)
 
 
-def _size_bytes(leg: str) -> int:
+def size_bytes(leg: str) -> int:
     return sysfs.size_bytes(sysfs.BLOCK / sysfs.kernel_name(leg))
 
 

@@ -1,8 +1,8 @@
 """Manages the md arrays of segments.
 
-mdadm creates and assembles arrays and adds legs, always with explicit devices and vastskyd's own
-configuration. Everything else goes through sysfs. md sleeps when it has to write a superblock to a
-leg that queues I/O, so every call has a timeout.
+mdadm creates and assembles raid1 arrays and adds their legs again, always with explicit devices and
+vastskyd's own configuration. Everything else goes through sysfs. md sleeps when it has to write a
+superblock to a leg that queues I/O, so every call has a timeout.
 """
 
 import asyncio
@@ -10,18 +10,29 @@ import errno
 import fcntl
 import logging
 import os
+import weakref
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from vastskyd.kernel import device_users, direct_io, subprocesses, sysfs
+from vastskyd.kernel import device_users, direct_io, modules, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
-from vastskyd.kernel.md import add_leg, attributes, bad_blocks, bitmap, fail_leg, mdadm, scrub
+from vastskyd.kernel.md import (
+    add_leg,
+    attributes,
+    bad_blocks,
+    bitmap,
+    fail_leg,
+    mdadm,
+    parity,
+    scrub,
+    windows,
+)
 from vastskyd.kernel.md import superblock as md_superblock
-from vastskyd.model.errors import BusyError, DeviceError
+from vastskyd.model.errors import BusyError, DeviceError, LateError
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
-from vastskyd.ports.md import CheckStatus, MdArray, MemberState, Superblock
+from vastskyd.ports.md import CheckStatus, MdArray, MemberState, ParityGeometry, Superblock
 
 T = TypeVar("T")
 
@@ -30,6 +41,10 @@ log = logging.getLogger(__name__)
 MDADM_TIMEOUT_S = 30.0
 CALL_TIMEOUT_S = 10.0
 READ_TIMEOUT_S = 5.0
+SYSTEMD_TIMEOUT_S = 30.0
+# A replay writes 4 KiB at a time. It is given up only when it has made no progress for this long.
+REPLAY_STALL_S = 30.0
+_REPLAY_TIMEOUT_S = 24 * 3600.0
 BUSY_TIMEOUT_S = 3.0
 BUSY_RETRY_S = 0.05
 _RESYNC_TRIES = 100
@@ -51,6 +66,10 @@ class LinuxMd:
         self._calls = calls
         # Held from choosing a free number until the array with that number exists.
         self._numbering = asyncio.Lock()
+        self._starting: set[str] = set()
+        # Two legs that may each be failed may be too many together.
+        self._failing = weakref.WeakValueDictionary[str, asyncio.Lock]()
+        self._has_parity = False
 
     async def arrays(self) -> tuple[MdArray, ...]:
         return await self._calls.call(attributes.arrays, CALL_TIMEOUT_S, "list md arrays")
@@ -100,6 +119,82 @@ class LinuxMd:
         how = ["--assemble", f"--uuid={mdadm.uuid(uuid)}", "--readonly", "--run", "--quiet"]
         return await self._make([*how, _NO_LOG] if all_are else how, list(whole))
 
+    def supports_parity(self) -> bool:
+        self._has_parity = self._has_parity or not modules.missing(["raid456"])
+        return self._has_parity
+
+    async def create_parity(
+        self,
+        uuid: str,
+        name: str,
+        legs: tuple[str, ...],
+        journal: str,
+        geometry: ParityGeometry,
+        *,
+        zeroed: bool = True,
+    ) -> str:
+        prepare = partial(parity.format_members, uuid, name, legs, journal, geometry, zeroed=zeroed)
+        return await self._make_parity(uuid, name, journal, prepare)
+
+    async def assemble_parity(
+        self, uuid: str, name: str, legs: tuple[str, ...], journal: str, *, force: bool = False
+    ) -> str:
+        prepare = partial(parity.prepare_members, uuid, name, legs, journal, force=force)
+        return await self._make_parity(uuid, name, journal, prepare)
+
+    async def _make_parity(
+        self, uuid: str, name: str, journal: str, prepare: Callable[[], tuple[str, ...]]
+    ) -> str:
+        """Starts the array from the legs that `prepare` returns. Cleans up on failure, unless md is
+        still waiting for a leg."""
+        if (have := await self._with_uuid(uuid)) is not None:
+            return have.device
+        what = f"write the superblocks of {name}"
+        legs = await self._calls.call(prepare, MDADM_TIMEOUT_S, what, exclusive_key=f"md:{uuid}")
+        async with self._numbering:
+            array = f"md{mdadm.free_number()}"
+            await self._calls.call(partial(parity.allocate, array), CALL_TIMEOUT_S, f"add {array}")
+            self._starting.add(array)
+        try:
+            await self._start_parity(array, legs, journal)
+        except LateError:
+            raise
+        except DeviceError:
+            await self._discard(f"/dev/{array}")
+            raise
+        finally:
+            self._starting.remove(array)
+        return f"/dev/{array}"
+
+    async def _start_parity(self, array: str, legs: tuple[str, ...], journal: str) -> None:
+        counters = [sysfs.BLOCK / sysfs.kernel_name(each) / "stat" for each in (journal, *legs)]
+        act = partial(parity.start, array, legs, journal)
+        call = asyncio.ensure_future(self._calls.call(act, _REPLAY_TIMEOUT_S, f"start {array}"))
+        try:
+            before = None
+            while (now := _completed_requests(counters)) != before:
+                before = now
+                await asyncio.wait([call], timeout=REPLAY_STALL_S)
+                if call.done():
+                    return call.result()
+        finally:
+            call.cancel()
+        raise LateError(f"the journal replay of {array} has stalled: a leg queues its I/O")
+
+    async def resume_sync(self, device: str) -> None:
+        array = sysfs.kernel_name(device)
+        if self._calls.at_work(f"sync:{device}"):
+            raise BusyError(f"an earlier request to start a sync of {device} has not completed")
+        if (found := await self._array(array)) is not None and found.paused:
+            await _systemctl("start", array)
+
+    async def _start_sync(self, device: str, what: str, act: Callable[[str], None]) -> None:
+        """Ends the window of a parity array, and then calls `act`, which starts a paused sync."""
+        array = os.path.basename(device)
+        if windows.is_moving(array):
+            await _systemctl("stop", array)
+        await self._scrub("sync", what, device, act)
+
     async def superblock(self, leg: str) -> Superblock | None:
         what = f"read the md superblock of {leg}"
         act = partial(direct_io.read, leg, md_superblock.OFFSET_BYTES, md_superblock.READ_BYTES)
@@ -128,6 +223,11 @@ class LinuxMd:
             await self.remove(device, leg)
         elif state is not None:
             return
+        if attributes.journal_of(array):
+            what = f"add {member} to {device}"
+            await self._calls.call(partial(parity.expect_free_slot, array), CALL_TIMEOUT_S, what)
+            await self._start_sync(device, what, partial(parity.add, leg=leg))
+            return
         if not fresh and not await self._lacks_blocks(leg):
             with mdadm.name_of(device) as name:
                 again = ["mdadm", "--manage", name, "--re-add", leg, _NO_LOG]
@@ -150,7 +250,8 @@ class LinuxMd:
         return await self._calls.call(act, READ_TIMEOUT_S, what, exclusive_key=f"superblock:{leg}")
 
     async def fail(self, device: str, leg: str) -> None:
-        await fail_leg.fail(sysfs.kernel_name(device), sysfs.kernel_name(leg))
+        async with self._failing.setdefault(device, asyncio.Lock()):
+            await fail_leg.fail(sysfs.kernel_name(device), sysfs.kernel_name(leg))
 
     async def remove(self, device: str, leg: str) -> None:
         array = sysfs.kernel_name(device)
@@ -210,7 +311,21 @@ class LinuxMd:
         await self._write(device, directory / "sync_speed_max", str(max_kib_s), "set rate")
 
     async def start_check(self, device: str) -> None:
-        await self._scrub("check", f"start a check of {device}", device, scrub.start_check)
+        if attributes.journal_of(os.path.basename(device)):
+            await self._scrub_parity(device, "check")
+        else:
+            await self._scrub("check", f"start a check of {device}", device, scrub.start_check)
+
+    async def start_repair(self, device: str) -> None:
+        if not attributes.journal_of(os.path.basename(device)):
+            raise DeviceError(f"{device} is not a parity array")
+        await self._scrub_parity(device, "repair")
+
+    async def _scrub_parity(self, device: str, action: str) -> None:
+        what = f"start a {action} of {device}"
+        look = partial(parity.is_scrubbing, os.path.basename(device), action)
+        if not await self._calls.call(look, CALL_TIMEOUT_S, what, exclusive_key=f"check:{device}"):
+            await self._start_sync(device, what, partial(parity.start_scrub, action=action))
 
     async def check_status(self, device: str) -> CheckStatus:
         array = os.path.basename(device)
@@ -218,7 +333,12 @@ class LinuxMd:
         return await self._calls.call(partial(scrub.check_status, array), CALL_TIMEOUT_S, what)
 
     async def stop_check(self, device: str) -> None:
-        await self._scrub("check", f"stop the check of {device}", device, scrub.stop_check)
+        act = (
+            parity.stop_scrub
+            if attributes.journal_of(os.path.basename(device))
+            else scrub.stop_check
+        )
+        await self._scrub("check", f"stop the check of {device}", device, act)
 
     async def hold_writes(self, device: str, offset_bytes: int, length_bytes: int) -> None:
         self._expect_settled(device)
@@ -276,6 +396,8 @@ class LinuxMd:
         if not sysfs.exists(device):
             return
         kernel_name = sysfs.kernel_name(device)
+        if attributes.journal_of(kernel_name):
+            await self._keep_journal(kernel_name)
         try:
             await self._until_free(lambda: self._stop(device), device)
         except BusyError as error:
@@ -285,18 +407,28 @@ class LinuxMd:
             what = ", ".join(by) or "unknown user"
             raise BusyError(f"{device} is in use: {what}") from error
 
+    async def _keep_journal(self, array: str) -> None:
+        """Fails the journal of a broken array. Otherwise md would drop its entries at the stop,
+        including those of torn rows (drivers/md/raid5-cache.c, r5l_quiesce)."""
+        if (found := await self._array(array)) is not None and found.broken:
+            await fail_leg.fail(array, found.journal)
+
     async def discard_incomplete(self) -> None:
         async with self._numbering:
             for name in await self._calls.call(mdadm.unmade, CALL_TIMEOUT_S, "list md arrays"):
-                await self._discard(f"/dev/{name}")
+                if name not in self._starting:
+                    await self._discard(f"/dev/{name}")
 
     async def _with_uuid(self, uuid: str) -> MdArray | None:
         return next((one for one in await self.arrays() if one.uuid == uuid and one.running), None)
 
-    async def _member(self, array: str, member: str) -> MemberState | None:
-        found = await self._calls.call(
+    async def _array(self, array: str) -> MdArray | None:
+        return await self._calls.call(
             partial(attributes.array, array), CALL_TIMEOUT_S, f"read the state of {array}"
         )
+
+    async def _member(self, array: str, member: str) -> MemberState | None:
+        found = await self._array(array)
         return None if found is None else found.members.get(member)
 
     async def _make(self, how: list[str], legs: list[str]) -> str:
@@ -351,6 +483,15 @@ class LinuxMd:
                 if loop.time() > deadline_s:
                     raise BusyError(busy) from error
             await asyncio.sleep(BUSY_RETRY_S)
+
+
+async def _systemctl(verb: str, array: str) -> None:
+    await subprocesses.run(("systemctl", verb, windows.unit_name(array)), SYSTEMD_TIMEOUT_S)
+
+
+def _completed_requests(counters: list[Path]) -> list[list[str]]:
+    """Returns each device's numbers of reads and writes (Documentation/block/stat.rst)."""
+    return [(sysfs.attribute(each) or "").split()[0:5:4] for each in counters]
 
 
 def _repair_lane(member: str) -> str:

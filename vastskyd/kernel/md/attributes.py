@@ -9,14 +9,19 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from pathlib import Path
 
+import msgspec
+
 from vastskyd.kernel import sysfs
-from vastskyd.kernel.md import bitmap
+from vastskyd.kernel.md import bitmap, windows
+from vastskyd.kernel.sysfs import first_number
 from vastskyd.model import device_names
+from vastskyd.model.cluster.parity import Parity, array_number
 from vastskyd.model.device_names import LegName
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState
 
 READ_ONLY = ("readonly", "read-auto")
+SCRUBS = ("check", "repair")
 _NOT_RUNNING = ("clear", "inactive")
 _CACHE_SIZE = 1024
 # With write-mostly members, raid1 in Linux 6.9 and 6.10 reads wrong data from a degraded array.
@@ -56,20 +61,73 @@ def array(kernel_name: str) -> MdArray | None:
     # Members are added and removed one by one while the array is not running, so check again.
     state = sysfs.attribute(f"{md}/array_state") or "clear"
     done, total = sync_progress(sysfs.attribute(f"{md}/sync_completed") or "")
-    return MdArray(
+    journal = journal_of(kernel_name)
+    found = MdArray(
         device=f"/dev/{kernel_name}",
-        uuid=device_names.array_uuid(leg.volume, leg.segment),
+        uuid=device_names.array_uuid(leg.volume, _array_number(leg, journal)),
         members=ours,
         running=before not in _NOT_RUNNING and state not in _NOT_RUNNING,
-        raid_devices=_number(sysfs.attribute(f"{md}/raid_disks")),
+        raid_devices=first_number(sysfs.attribute(f"{md}/raid_disks")),
         read_only=state in READ_ONLY,
         sync_action=sysfs.attribute(f"{md}/sync_action") or "idle",
         sync_done_bytes=done,
         sync_total_bytes=total,
+    )
+    if journal:
+        return _with_parity(found, kernel_name, journal)
+    return msgspec.structs.replace(
+        found,
         writes_held=_held_sectors(kernel_name) != (0, 0),
         slow_bitmap=not bitmap.is_coarse(directory(kernel_name)),
         write_mostly=frozenset(name for name in ours if _is_write_mostly(kernel_name, name)),
         quick=frozenset() if _writes_behind(kernel_name) else quick(ours, os.uname().release),
+    )
+
+
+def _array_number(leg: LegName, journal: str) -> int:
+    log = _leg(members(journal)) if journal else None
+    # Only the journal's index is part of the number.
+    return array_number(leg.segment, log and Parity(0, 0, journal=log.segment))
+
+
+def _with_parity(found: MdArray, array: str, journal: str) -> MdArray:
+    md = directory(array)
+    level = sysfs.attribute(md / "level")
+    found = msgspec.structs.replace(found, level=6 if level == "raid6" else 5, journal=journal)
+    if not found.running:
+        return found
+    # md shows "recover" for a moment after any failure (drivers/md/md.c, md_error).
+    rebuilds = not {MemberState.SPARE, MemberState.RECOVERING}.isdisjoint(found.members.values())
+    syncs = rebuilds if found.sync_action == "recover" else found.sync_action not in windows.NO_SYNC
+    state = sysfs.attribute(member_directory(array, journal) / "state") or ""
+    return msgspec.structs.replace(
+        found,
+        # array_state shows "broken" only while the array is clean.
+        broken="faulty" in state.split(",") or spare_redundancy(array) < 0,
+        paused=(syncs or not windows.is_at_rest(md)) and not windows.is_moving(array),
+    )
+
+
+def journal_of(array: str) -> str:
+    """Returns the kernel name of the array's journal, the only member that is an array itself.
+    Empty for raid1."""
+    return next((member for member in members(array) if member.startswith("md")), "")
+
+
+def spare_redundancy(array: str) -> int:
+    """Returns how many more legs a parity array may lose, negative if it has lost too many."""
+    md = directory(array)
+    parity_legs = windows.PARITY_LEGS.get(sysfs.attribute(md / "level") or "", 0)
+    return parity_legs - first_number(sysfs.attribute(md / "degraded"))
+
+
+def claimed_slots(array: str) -> int:
+    """Returns how many legs have a slot or wait for one. A failed leg keeps its slot until its last
+    I/O has ended."""
+    return sum(
+        state is not MemberState.FAULTY
+        or (sysfs.attribute(member_directory(array, member) / "slot") or "").isdigit()
+        for member, state in members_of(array).items()
     )
 
 
@@ -102,13 +160,16 @@ def check_status(kernel_name: str) -> CheckStatus | None:
     if action is None:
         return None
     completed = sysfs.attribute(directory(kernel_name) / "sync_completed") or ""
-    running = action == "check"
-    ended = sysfs.attribute(directory(kernel_name) / "sync_max") == "max"
+    if journal_of(kernel_name):
+        scrubs, ended = set(SCRUBS), windows.has_completed(directory(kernel_name))
+    else:
+        scrubs, ended = {"check"}, sysfs.attribute(directory(kernel_name) / "sync_max") == "max"
+    running = action in scrubs
     last = sysfs.attribute(directory(kernel_name) / "last_sync_action")
-    mismatches = _number(sysfs.attribute(directory(kernel_name) / "mismatch_cnt"))
+    mismatches = first_number(sysfs.attribute(directory(kernel_name) / "mismatch_cnt"))
     return CheckStatus(
         running=running,
-        complete=not running and ended and last == "check",
+        complete=not running and ended and last in scrubs,
         done_bytes=sync_progress(completed)[0],
         mismatch_bytes=mismatches * SECTOR_BYTES,
     )
@@ -134,7 +195,7 @@ def members(array: str) -> tuple[str, ...]:
 def _held_sectors(array: str) -> tuple[int, int]:
     md = directory(array)
     low, high = sysfs.attribute(f"{md}/suspend_lo"), sysfs.attribute(f"{md}/suspend_hi")
-    return _number(low), _number(high)
+    return first_number(low), first_number(high)
 
 
 def sync_progress(text: str) -> tuple[int, int]:
@@ -143,7 +204,7 @@ def sync_progress(text: str) -> tuple[int, int]:
     done, slash, total = text.partition("/")
     if not slash:
         return 0, 0
-    return _number(done) * SECTOR_BYTES, _number(total) * SECTOR_BYTES
+    return first_number(done) * SECTOR_BYTES, first_number(total) * SECTOR_BYTES
 
 
 def member_state(state: str, slot: str) -> MemberState:
@@ -166,13 +227,15 @@ def resync_pending(array_directory: Path) -> bool:
 
 
 def members_of(kernel_name: str) -> dict[str, MemberState]:
-    """Returns the state of each member, by its kernel name.
+    """Returns the state of each leg, by its kernel name.
 
     If an older vastskyd gave a leg a bad block log (bad_blocks.py), md considers the leg in sync
     although it lacks the logged blocks. Such a leg counts as failed, unless no leg is complete.
     """
     found, lacking = {}, set()
     for device in members(kernel_name):
+        if device.startswith("md"):
+            continue  # the journal
         member = str(member_directory(kernel_name, device))
         state, slot = sysfs.attribute(f"{member}/state"), sysfs.attribute(f"{member}/slot")
         if state is not None and slot is not None:  # otherwise it has just left
@@ -205,10 +268,3 @@ def _leg(found: Iterable[str]) -> LegName | None:
         if (leg := LegName.parse(uuid)) is not None:
             return leg
     return None
-
-
-def _number(text: str | None) -> int:
-    """Returns the first number in the text, 0 without one. raid_disks reads "4 (3)" during a
-    reshape."""
-    first = (text or "").split()[:1]
-    return int(first[0]) if first and first[0].isdigit() else 0

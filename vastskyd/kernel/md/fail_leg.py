@@ -1,8 +1,10 @@
-"""Fails a leg of an md array, but never the last one in sync.
+"""Fails a leg of an md array, but never one that it cannot do without.
 
 If md is asked to fail the last in-sync leg, it keeps the leg but breaks the array: every later
 write fails until the array is assembled again (drivers/md/raid1.c, raid1_error; `fail_last_dev`
-only makes the leg fail too). So the request is made right after md has shown another leg in sync.
+only makes the leg fail too). A parity array fails any leg, and breaks if too few are left
+(drivers/md/raid5.c, raid5_error). So the request is made right after md has shown enough other legs
+in sync.
 
 But md changes an array under a lock that it holds while it writes superblocks, and a leg may queue
 these writes. A request would wait for the lock, and be executed later regardless of what has
@@ -25,17 +27,24 @@ _SCRIPT = f"""
 read -r count < "$1/dev-$2/errors" && echo "$count" > "$1/dev-$2/errors"
 read -r state < "$1/dev-$2/state" && read -r places rest < "$1/raid_disks" &&
 read -r missing < "$1/degraded" || exit 0
+read -r level < "$1/level"
+case $level in
+raid5) allowed=1;;
+raid6) allowed=2;;
+*) allowed=$((places - 1));;
+esac
 case $state in
 *faulty*) exit 0;;
-*in_sync*) [ $((places - missing)) -gt 1 ] || exit {_LAST};;
+*in_sync*) [ "$missing" -lt $allowed ] || exit {_LAST};;
 esac
-echo faulty > "$1/dev-$2/state"
+# A broken array returns an error although it has failed the member.
+echo faulty > "$1/dev-$2/state" || grep -q faulty "$1/dev-$2/state"
 """
 
 
 async def fail(array: str, member: str) -> None:
     """Fails the leg, if it is still a working member. Both arguments are kernel names. Raises
-    ConflictError if it is the last in sync."""
+    ConflictError if too few would be left in sync."""
     command = ["sh", "-c", _SCRIPT, "fail", str(attributes.directory(array)), member]
     loop = asyncio.get_running_loop()
     deadline_s, try_s = loop.time() + TIMEOUT_S, _TRY_S
@@ -49,7 +58,7 @@ async def fail(array: str, member: str) -> None:
             try_s *= 2
             continue
         if outcome.status == _LAST:
-            raise ConflictError(f"{member} is the last leg in sync of {array}: md keeps it")
+            raise ConflictError(f"{array} has too few legs in sync to do without {member}")
         if outcome.status:
             raise outcome.failure()
         return

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 from vastskyd.kernel import sysfs
-from vastskyd.kernel.md import attributes
+from vastskyd.kernel.md import attributes, windows
 from vastskyd.model.errors import DeviceError
 
 # Keeps the host's ARRAY lines and AUTO policy from applying, and disables the bad block log, for
@@ -47,7 +47,8 @@ def uuid(digits: str) -> str:
 def free_number() -> int:
     taken = set(sysfs.names(sysfs.BLOCK))
     for number in range(_FROM, _END):
-        if f"md{number}" not in taken:
+        # The unit of a stopped array would act on its successor.
+        if f"md{number}" not in taken and not windows.is_moving(f"md{number}"):
             return number
     raise DeviceError("no md device number is free")
 
@@ -78,13 +79,13 @@ def _link(text: str, array: str) -> Iterator[str]:
 
 
 def unmade() -> tuple[str, ...]:
-    """Returns arrays without a member, among the numbers that only vastskyd uses."""
+    """Returns arrays without a leg, among the numbers that only vastskyd uses."""
     return tuple(
         name
         for name in sysfs.names(sysfs.BLOCK)
         if _is_ours(name)
         and sysfs.attribute(attributes.directory(name) / "array_state") == "inactive"
-        and not attributes.members(name)
+        and not attributes.members_of(name)
     )
 
 

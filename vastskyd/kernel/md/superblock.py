@@ -1,4 +1,4 @@
-"""Reads md's version 1.2 superblock, and builds one for a new leg.
+"""Reads md's version 1.2 superblock, and builds one for a new leg or a parity array.
 
 See struct mdp_superblock_1 in include/uapi/linux/raid/md_p.h. It is little-endian and begins 4 KiB
 after the start of the device.
@@ -8,8 +8,8 @@ import struct
 
 import msgspec
 
-from vastskyd.model.units import SECTOR_BYTES
-from vastskyd.ports.md import Superblock
+from vastskyd.model.units import KIB, SECTOR_BYTES
+from vastskyd.ports.md import ParityGeometry, Superblock
 
 OFFSET_BYTES = 4096
 READ_BYTES = 4096
@@ -42,14 +42,29 @@ _CHECKSUM = struct.Struct("<I")
 _CHECKSUM_AT = 216
 _ROLES_AT = 256
 _ROLE = struct.Struct("<H")
+# UUID, name, creation time, level, layout, sectors of each leg, sectors of a chunk, slots.
+_ARRAY = struct.Struct("<16s32sQiIQII")
+_ARRAY_AT = 16
+# Offset and size of the data, offset of the superblock, and the rebuild's position or the journal's
+# tail, all in sectors.
+_PLACEMENT = struct.Struct("<QQQQ")
+_RESYNC_AT = 208
+_NO_RESYNC = 2**64 - 1
 
 # Roles from this value up are not slots: journal, faulty, spare.
 _ROLE_SPECIAL = 0xFFFD
 
+JOURNAL = 0xFFFD
 _SPARE = 0xFFFF
 
+CHUNK_BYTES = 64 * KIB
+_LEFT_SYMMETRIC = 2  # the default layout of mdadm
+_PARITY_LEGS = {5: 1, 6: 2}
+
 _FEATURE_BITMAP = 1
+_FEATURE_RECOVERY_OFFSET = 2  # the leg is partly rebuilt
 _FEATURE_BAD_BLOCKS = 8  # the log has entries
+_FEATURE_JOURNAL = 512
 
 
 class BadBlockLog(msgspec.Struct, frozen=True):
@@ -81,15 +96,50 @@ class Details(msgspec.Struct, frozen=True):
         return other.events + 1 >= self.events and other.number in self.places
 
 
+class ArrayState(msgspec.Struct, frozen=True):
+    """The part of a superblock that is equal on all current members.
+
+    `roles` has the slot or special role of each device number. `resync_from` is the sector of each
+    leg from which the parity may be wrong.
+    """
+
+    events: int
+    roles: tuple[int, ...]
+    resync_from: int | None
+
+    @property
+    def placed(self) -> frozenset[int]:
+        """The numbers of the legs that have a slot."""
+        return frozenset(number for number, role in enumerate(self.roles) if role < _ROLE_SPECIAL)
+
+    @property
+    def journal(self) -> int | None:
+        """The journal's number, None if it has failed."""
+        return self.roles.index(JOURNAL) if JOURNAL in self.roles else None
+
+
+class ParityMember(msgspec.Struct, frozen=True):
+    """The superblock of a parity array's leg or journal. `is_complete`: the leg has a slot and is
+    not being rebuilt."""
+
+    number: int
+    is_complete: bool
+    slots: int
+    data_legs: int
+    state: ArrayState
+
+
 def parse(block: bytes) -> Superblock | None:
     """Returns the superblock's content, None if there is none. md checks the checksum."""
     found = details(block)
     if found is None:
         return None
+    _, _, features = _HEAD.unpack_from(block)
+    is_partial = features & _FEATURE_JOURNAL and features & _FEATURE_RECOVERY_OFFSET
     return Superblock(
         array_uuid=block[_SET_UUID].hex(),
         events=found.events,
-        in_array=found.number in found.places,
+        in_array=found.number in found.places and not is_partial,
     )
 
 
@@ -99,9 +149,6 @@ def details(block: bytes) -> Details | None:
     magic, major, features = _HEAD.unpack_from(block)
     if magic != _MAGIC or major != _MAJOR:
         return None
-    (count,) = _MAX_DEV.unpack_from(block, _MAX_DEV_AT)
-    roles = block[_ROLES_AT : _ROLES_AT + _ROLE.size * count]
-    roles = roles[: len(roles) // _ROLE.size * _ROLE.size]
     (first,) = _SIZE.unpack_from(block, _DATA_OFFSET_AT)
     (length,) = _SIZE.unpack_from(block, _SIZE_AT)
     log = None
@@ -111,14 +158,40 @@ def details(block: bytes) -> Details | None:
     return Details(
         number=_DEV_NUMBER.unpack_from(block, _DEV_NUMBER_AT)[0],
         events=_EVENTS.unpack_from(block, _EVENTS_AT)[0],
-        places=frozenset(
-            number
-            for number, (role,) in enumerate(_ROLE.iter_unpack(roles))
-            if role < _ROLE_SPECIAL
-        ),
+        places=_state(block).placed,
         data=range(first, first + length),
         log=log,
     )
+
+
+def parity_member(block: bytes, uuid: str) -> ParityMember | None:
+    """Returns the content of an intact superblock of this parity array, None for anything else."""
+    found, whole = details(block), parse(block)
+    if found is None or whole is None or whole.array_uuid != uuid:
+        return None
+    _, _, _, level, _, _, _, slots = _ARRAY.unpack_from(block, _ARRAY_AT)
+    if level not in _PARITY_LEGS or _CHECKSUM.unpack_from(block, _CHECKSUM_AT) != (
+        checksum(block),
+    ):
+        return None
+    return ParityMember(
+        found.number, whole.in_array, slots, slots - _PARITY_LEGS[level], _state(block)
+    )
+
+
+def _state(block: bytes) -> ArrayState:
+    (count,) = _MAX_DEV.unpack_from(block, _MAX_DEV_AT)
+    count = min(count, (len(block) - _ROLES_AT) // _ROLE.size)
+    (resync_from,) = _SIZE.unpack_from(block, _RESYNC_AT)
+    return ArrayState(
+        events=_EVENTS.unpack_from(block, _EVENTS_AT)[0],
+        roles=struct.unpack_from(f"<{count}H", block, _ROLES_AT),
+        resync_from=None if resync_from == _NO_RESYNC else resync_from,
+    )
+
+
+def has_journal(block: bytes) -> bool:
+    return bool(_HEAD.unpack_from(block)[2] & _FEATURE_JOURNAL)
 
 
 def bitmap_offset_bytes(block: bytes) -> int:
@@ -133,12 +206,61 @@ def of_new_leg(of_another: bytes, number: int, data_sectors: int, device_uuid: b
         block, _MAX_DEV_AT, max(number + 1, _MAX_DEV.unpack_from(block, _MAX_DEV_AT)[0])
     )
     _ROLE.pack_into(block, _ROLES_AT + _ROLE.size * number, _SPARE)
-    _MAX_DEV.pack_into(block, _FEATURES_AT, _FEATURE_BITMAP)
+    features = _FEATURE_JOURNAL if has_journal(of_another) else _FEATURE_BITMAP
+    _MAX_DEV.pack_into(block, _FEATURES_AT, features)
     _SIZE.pack_into(block, _DATA_SIZE_AT, data_sectors)
     _DEV_NUMBER.pack_into(block, _DEV_NUMBER_AT, number)
     _EVENTS.pack_into(block, _EVENTS_AT, 0)
     block[_DEVICE_UUID] = device_uuid
     block[_OF_THE_LEG] = bytes(8)
+    return _sealed(block)
+
+
+def of_parity_array(uuid: str, name: str, geometry: ParityGeometry, now_s: int) -> bytes:
+    """Returns the part of a new parity array's superblock that never changes."""
+    block = bytearray(READ_BYTES)
+    _HEAD.pack_into(block, 0, _MAGIC, _MAJOR, _FEATURE_JOURNAL)
+    identity = bytes.fromhex(uuid), f"any:{name}".encode(), now_s
+    sectors = geometry.leg_bytes // SECTOR_BYTES, CHUNK_BYTES // SECTOR_BYTES
+    shape = geometry.level, _LEFT_SYMMETRIC, *sectors, geometry.slots
+    _ARRAY.pack_into(block, _ARRAY_AT, *identity, *shape)
+    return bytes(block)
+
+
+def of_parity_member(shared: bytes, number: int, data: range, device_uuid: bytes) -> bytes:
+    """Returns the superblock of a new leg or journal, which uses the sectors `data`. `shared` has
+    no bad block log."""
+    block = bytearray(shared)
+    placement = data.start, len(data), OFFSET_BYTES // SECTOR_BYTES, 0
+    _PLACEMENT.pack_into(block, _DATA_OFFSET_AT, *placement)
+    block[_DEVICE_UUID] = device_uuid
+    return with_number(bytes(block), number)
+
+
+def with_number(old: bytes, number: int) -> bytes:
+    block = bytearray(old)
+    _DEV_NUMBER.pack_into(block, _DEV_NUMBER_AT, number)
+    return _sealed(block)
+
+
+def with_state(old: bytes, state: ArrayState) -> bytes:
+    block = bytearray(old)
+    _EVENTS.pack_into(block, _EVENTS_AT, state.events)
+    _SIZE.pack_into(
+        block, _RESYNC_AT, _NO_RESYNC if state.resync_from is None else state.resync_from
+    )
+    _MAX_DEV.pack_into(block, _MAX_DEV_AT, len(state.roles))
+    struct.pack_into(f"<{len(state.roles)}H", block, _ROLES_AT, *state.roles)
+    return _sealed(block)
+
+
+def with_role(roles: tuple[int, ...], number: int, role: int) -> tuple[int, ...]:
+    """Returns the roles with one changed. Numbers that are added for it are spares."""
+    padded = roles + (_SPARE,) * (number - len(roles))
+    return (*padded[:number], role, *padded[number + 1 :])
+
+
+def _sealed(block: bytearray) -> bytes:
     _CHECKSUM.pack_into(block, _CHECKSUM_AT, checksum(bytes(block)))
     return bytes(block)
 
