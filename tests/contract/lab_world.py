@@ -306,7 +306,8 @@ class LabWorld:
                 for device in await kernel.dm.devices():
                     if device.open_count == 0:
                         await kernel.dm.remove(device.name)
-                for array in await kernel.md.arrays():
+                # Parity arrays first: they use their journals.
+                for array in sorted(await kernel.md.arrays(), key=lambda one: not one.journal):
                     await kernel.md.stop(array.device)
             except VastskyError as error:
                 why = error
@@ -331,9 +332,23 @@ def install_rule() -> None:
         sh("udevadm control --reload")
 
 
+ROOT = Path(__file__).parents[2]
+SYNC_UNIT = Path("/run/systemd/system/vastsky-sync@.service")
+
+
+def install_sync_unit() -> None:
+    """The shipped unit, with this tree's program. The unit cannot see /root."""
+    if not SYNC_UNIT.exists():
+        program = '/usr/bin/python3 -c "from vastskyd.command_line import main; main()"'
+        unit = (ROOT / "units" / SYNC_UNIT.name).read_text().replace("/usr/bin/vastskyd", program)
+        SYNC_UNIT.write_text(f"{unit}BindReadOnlyPaths={ROOT}:/mnt\nEnvironment=PYTHONPATH=/mnt\n")
+        sh("systemctl daemon-reload")
+
+
 @asynccontextmanager
 async def make_world() -> AsyncIterator[LabWorld]:
     install_rule()
+    install_sync_unit()
     mdadm._FROM = ARRAYS_FROM
     async with CallClient(start()) as calls:
         world = LabWorld(calls)

@@ -134,6 +134,20 @@ async def test_queued_io_completes_on_a_new_path(world: World) -> None:
     assert (await dm.leg_status(LEG)).paths[0][1] is PathCondition.ACTIVE
 
 
+async def test_a_held_leg_queues_io_until_it_is_retried(world: World) -> None:
+    (path,) = await world.make_legs(1, SIZE)
+    dm = world.kernel.dm
+    leg = await dm.ensure_leg(LEG, (path,), SIZE)
+    await dm.hold_leg(LEG)
+    await dm.hold_leg(LEG)
+    write = asyncio.ensure_future(world.write(leg, 0, BLOCK))
+    assert await held(write)
+    assert (await dm.leg_status(LEG)).paths[0][1] is PathCondition.FAILED
+    await dm.retry_leg(LEG)
+    await asyncio.wait_for(write, 10)
+    assert await world.read(path, 0, 4096) == BLOCK
+
+
 async def test_unchanged_paths_keep_io_queued(world: World) -> None:
     (bad,) = await world.make_legs(1, SIZE)
     dm = world.kernel.dm

@@ -39,6 +39,7 @@ SUITES = {
         "contract/test_md.py",
         "contract/test_flushes.py contract/test_md_resize.py contract/test_md_bad_blocks.py",
     ),
+    "parity": ("contract/test_md_parity.py", "contract/test_md_windows.py"),
     "dm": (
         "contract/test_dm.py contract/test_dm_taken.py",
         "contract/test_mirror.py contract/test_copying.py",

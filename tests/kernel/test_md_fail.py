@@ -12,6 +12,7 @@ from vastskyd.model.errors import ConflictError
 def array(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(attributes, "directory", lambda _: tmp_path)
     (tmp_path / "raid_disks").write_text("2\n")
+    (tmp_path / "level").write_text("raid1\n")
     (tmp_path / "degraded").write_text("0\n")
     for leg in ("dm-1", "dm-2"):
         (tmp_path / f"dev-{leg}").mkdir()
@@ -32,6 +33,21 @@ async def test_last_in_sync_leg_is_not_failed(array: Path) -> None:
     with pytest.raises(ConflictError):
         await fail_leg.fail("md9", "dm-1")
     assert (array / "dev-dm-1" / "state").read_text() == "in_sync\n"
+
+
+@pytest.mark.parametrize(("level", "parity_legs"), [("raid5", 1), ("raid6", 2)])
+async def test_a_parity_array_keeps_its_data_legs(
+    array: Path, level: str, parity_legs: int
+) -> None:
+    (array / "level").write_text(f"{level}\n")
+    (array / "raid_disks").write_text("6\n")
+    (array / "degraded").write_text(f"{parity_legs - 1}\n")
+    await fail_leg.fail("md9", "dm-1")
+    (array / "degraded").write_text(f"{parity_legs}\n")
+    with pytest.raises(ConflictError):
+        await fail_leg.fail("md9", "dm-2")
+    assert (array / "dev-dm-1" / "state").read_text() == "faulty\n"
+    assert (array / "dev-dm-2" / "state").read_text() == "in_sync\n"
 
 
 async def test_rebuilding_leg_never_counts_as_the_last(array: Path) -> None:
