@@ -10,10 +10,12 @@ from tests.sim.parity import create_parity, hosts_of, parity_cluster
 from tests.sim.shapes import converged, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
 from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
+from vastskyd.node.agent import NodeAgent
 
 RAID1, RAID5, RAID6 = Layout.RAID1, Layout.RAID5, Layout.RAID6
 
@@ -117,6 +119,62 @@ def test_refusals_name_the_missing_hosts() -> None:
         assert "use --layout raid1" in said
 
     simulate(body, lambda: parity_cluster(2, 4))
+
+
+@pytest.mark.long
+def test_older_hosts_get_no_parity(monkeypatch: pytest.MonkeyPatch) -> None:
+    older, content = {"n4"}, NodeAgent._content
+
+    def as_older(agent: NodeAgent) -> object:
+        revision, parts, found = content(agent)
+        layouts = {"layouts": (*BASIC_LAYOUTS, Layout.MIRROR)} if agent._node in older else {}
+        return revision, parts | layouts, found
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create("m")
+        await cluster.attach("m", "n4")
+        convert = requests.SetLayout(volume="m", layout=RAID5, legs=3)
+        assert "not supported on n4" in await refusal(cluster, new(legs=3), ConflictError)
+        cluster.world.power_cut("n4")
+        await asyncio.sleep(15)
+        assert "not supported on n4" in await refusal(cluster, convert, ConflictError)
+        await create_parity(cluster, auto_legs=True)
+        cluster.power_on("n4")
+        await asyncio.sleep(30)
+        await cluster.do(requests.GrowVolume(volume="v", size_bytes=48 * MIB))
+        check_geometry(cluster, RAID5, 3)
+        extents = list(cluster.state().extents.values())
+        on_n4 = {each.volume for each in extents if cluster.state().disks[each.disk].node == "n4"}
+        assert cluster.state_of("v").id not in on_n4
+        for request in (
+            requests.AttachVolume(volume="v", head=NodeId("n4")),
+            requests.SetManagers(managers=tuple(map(NodeId, ("n1", "n2", "n4")))),
+        ):
+            assert "not supported on n4" in await refusal(cluster, request, ConflictError)
+        older.clear()
+        cluster.world.kill_daemon("n4")
+        await cluster.until("it is widened", 30, lambda: cluster.state_of("v").copies == 4)
+
+    monkeypatch.setattr(NodeAgent, "_content", as_older)
+    simulate(body, lambda: parity_cluster(7, 4))
+
+
+@pytest.mark.long
+def test_a_head_without_raid456_only_stores_legs() -> None:
+    async def body(cluster: SimCluster) -> None:
+        cluster.world.hosts["n3"].kernel.has_raid456 = False
+        cluster.world.kill_daemon("n3")
+        await asyncio.sleep(10)
+        await create_parity(cluster)
+        await cluster.create("m")
+        await cluster.attach("m", "n3")
+        for request in (
+            requests.AttachVolume(volume="v", head=NodeId("n3")),
+            requests.SetLayout(volume="m", layout=RAID5),
+        ):
+            assert "on n3: `modprobe raid456`" in await refusal(cluster, request, ConflictError)
+
+    simulate(body, parity_cluster)
 
 
 def test_the_largest_size_of_a_refusal_fits() -> None:

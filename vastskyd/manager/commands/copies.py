@@ -163,6 +163,7 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
         )  # both were added in the same release
         if has_parity and not volume.journals and volume.attachment is not None:
             _check_offline(context, [volume.attachment.head], layout)
+            check_raid456(context, volume.attachment.head)
 
 
 def check_layout(context: PlanningContext, layout: Layout, what: str = "") -> None:
@@ -195,6 +196,14 @@ def _check_offline(context: PlanningContext, nodes: list[NodeId], layout: Layout
             )
         if not context.node_status[node].knows(layout):
             raise older_release([node], f"layout {layout}")
+
+
+def check_raid456(context: PlanningContext, head: NodeId) -> None:
+    if context.node_status[head].lacks_raid456:
+        raise ConflictError(
+            f"the kernel of {head} has no raid456 module, which volumes with parity need",
+            hint=f"on {head}: `modprobe raid456` says why; or use another head",
+        )
 
 
 def has_parity_volumes(context: PlanningContext) -> bool:

@@ -9,6 +9,7 @@ import msgspec
 
 from vastskyd.manager.commands.copies import (
     check_layout,
+    check_raid456,
     older_release,
 )
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
@@ -238,6 +239,8 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
     if not context.node_status[head.id].online:
         raise UnreachableError(f"node {head.id} is unreachable", hint=unreachable_hint(head.id))
     status = context.node_status[head.id]
+    if volume.journals:
+        check_raid456(context, head.id)
     if status.report is not None and not status.knows_layouts_of(volume):
         is_parity = volume.journals and status.knows(volume.layout)
         raise older_release([head.id], "parity" if is_parity else f"layout {volume.layout}")

@@ -131,7 +131,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
         Releases that support layout mirror also support layout changes.
         """
         changing = any(segment.layout or segment.change for segment in volume.segments)
-        if volume.journals and not self.knows_parity:
+        if volume.journals and (self.lacks_raid456 or not self.knows_parity):
             return False
         if volume.pool is not None and not self.knows_pools:
             return False
@@ -149,6 +149,11 @@ class NodeStatus(msgspec.Struct, frozen=True):
     @property
     def knows_parity(self) -> bool:
         return self.knows(Layout.RAID5)
+
+    @property
+    def lacks_raid456(self) -> bool:
+        """Whether the head's kernel cannot run arrays with parity. Storage hosts need none."""
+        return self.report is not None and self.report.head.lacks_parity
 
     @property
     def knows_pools(self) -> bool:
