@@ -164,7 +164,8 @@ def test_a_write_to_a_row_in_sync_bypasses_the_journal(
         await bench.write(0, 1)
         await bench.drop(2)
         await bench.md.add(bench.array.path, *bench.paths(2), fresh=True)
-        await bench.md.set_sync_rate(bench.array.path, 1024, 1024)
+        await bench.array.flush_supers()
+        bench.host.media[2].slow_s = 1.0
         await bench.md.resume_sync(bench.array.path)
         await asyncio.sleep(0.5)
         await bench.write(0, 2)

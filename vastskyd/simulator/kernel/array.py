@@ -178,7 +178,7 @@ class FakeArray(Block):
                 self._super_done = wanted
 
     async def write_supers(self) -> None:
-        roles = tuple((m.number, m.slot) for m in self.members if m.slot is not None)
+        roles = tuple(sorted((m.number, m.slot) for m in self.members if m.slot is not None))
         working = [m for m in self.devices() if m.state is not MemberState.FAULTY]
         await self._to_all(working, lambda m: self._super_write(m, self._super(m, roles)))
 

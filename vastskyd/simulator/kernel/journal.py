@@ -29,6 +29,9 @@ class JournalSuper(msgspec.Struct, frozen=True):
     array: LegSuper
     tail: int
 
+    def write(self) -> Bio:
+        return Bio(Op.WRITE, SUPER_GRAIN, _packed(self), fua=True)
+
 
 class Record(msgspec.Struct, frozen=True, array_like=True):
     """The new data and parity of a row, by column."""
@@ -88,9 +91,6 @@ class Journal:
     def full(self) -> bool:
         return self.head - self._stored_tail >= self._ring
 
-    def super_write(self, content: LegSuper) -> Bio:
-        return Bio(Op.WRITE, SUPER_GRAIN, _packed(JournalSuper(content, self.tail)), fua=True)
-
     def tail_stored(self, tail: int) -> None:
         self._stored_tail = tail
         self.changed.fire()
@@ -103,18 +103,21 @@ class Journal:
         return number, Bio(Op.WRITE, self._grain(number), record, fua=True)
 
     def finish(self, number: int) -> bool:
-        """Notes that the legs have the record's row. Returns whether the tail has moved."""
+        """Notes that the legs have the record's row. Returns whether the tail has moved. The legs
+        are flushed by the superblock write that stores it."""
         del self._unfinished[number]
-        return self._checkpoint() - self.tail >= self._ring // _RECLAIMED_PART and self.reclaim()
+        last = self._first_unfinished() - 1  # it stays (r5l_complete_finished_ios)
+        if last - self.tail < self._ring // _RECLAIMED_PART:
+            return False
+        self.tail = last
+        return True
 
-    def reclaim(self) -> bool:
-        """Moves the tail. The legs are flushed by the superblock write that stores it."""
-        before, self.tail = self.tail, max(self.tail, self._checkpoint())
-        return self.tail != before
+    def reclaim(self) -> None:
+        """Drops all finished records, for a stop. md keeps the last few KiB, but not a grain."""
+        self.tail = self._first_unfinished()
 
-    def _checkpoint(self) -> int:
-        """Returns the last of the finished records, which stays (r5l_complete_finished_ios)."""
-        return next(iter(self._unfinished), self.head) - 1
+    def _first_unfinished(self) -> int:
+        return next(iter(self._unfinished), self.head)
 
     async def records(self) -> AsyncIterator[Record]:
         """Yields the records from the tail on, up to the first one that was not written."""

@@ -150,7 +150,7 @@ class FakeMd:
         if not found:
             raise DeviceError(f"{name}: no leg has a superblock of the array")
         freshest = max(found, key=lambda leg: leg.super.events).super
-        accepted = [leg for leg in found if is_fresh(leg.super, freshest)]
+        accepted = [leg for leg in found if _is_fresh(leg.super, freshest)]
         first = next((leg for leg in accepted if not leg.super.recovering), None)
         if first is None:
             raise DeviceError(f"{name}: not enough legs to start the array")
@@ -428,7 +428,7 @@ class FakeMd:
         self._kernel.notify()
 
 
-def is_fresh(leg: LegSuper, freshest: LegSuper) -> bool:
+def _is_fresh(leg: LegSuper, freshest: LegSuper) -> bool:
     """Returns whether a leg is assembled. Its superblock may be one event behind, since the power
     may fail between two writes. A leg is left out if it and the newest leg do not both count each
     other as working."""
@@ -509,7 +509,7 @@ def _describe(array: FakeArray) -> MdArray:
         writes_held=array.held != (0, 0),
         slow_bitmap=array.slow_bitmap,
         write_mostly=frozenset(m.block.name for m in array.members if m.write_mostly),
-        quick=frozenset(m.block.name for m in array.members),
+        quick=frozenset(m.block.name for m in array.members if journal is None),
         level=array.level,
         journal=journal.member.block.name if journal is not None and journal.is_open else "",
         broken=journal is not None and (array.broken or journal.failed),

@@ -15,7 +15,7 @@ from vastskyd.ports.md import MemberState, ParityGeometry
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import LegSuper, Member
 from vastskyd.simulator.kernel.blocks import Bio, IoError, KernelState, Op, Patch
-from vastskyd.simulator.kernel.journal import Journal
+from vastskyd.simulator.kernel.journal import Journal, JournalSuper
 from vastskyd.simulator.kernel.stripes import Stripes
 
 PARITY_LEGS = {5: 1, 6: 2}
@@ -81,7 +81,7 @@ class ParityArray(FakeArray):
 
     def _super_write(self, member: Member, content: LegSuper) -> Bio:
         if member is self.journal.member:
-            return self.journal.super_write(content)
+            return JournalSuper(content, self.journal.tail).write()
         return super()._super_write(member, content)
 
     async def start(self) -> None:
@@ -116,6 +116,9 @@ class ParityArray(FakeArray):
         if member is None or member.state is MemberState.IN_SYNC:
             return member
         return member if member in self._rebuilding and row * GRAIN_BYTES < self.sync_done else None
+
+    def busy_rows(self) -> set[int]:
+        return {row for row, lock in self._grain_locks.items() if lock.locked()}
 
     async def _read(self, grain: int) -> object:
         """Only a complete array reads past the stripe cache (chunk_aligned_read)."""
@@ -336,8 +339,8 @@ class ParityArray(FakeArray):
                         self.fault(member)
                     return False
                 await self._write_chunks(row, {at: whole[at] for at in columns})
-                await self.flush_supers()
-                await self._pace()
+            await self.flush_supers()
+            await self._pace()
         return not self._is_interrupted(targets)
 
     async def _check(self) -> None:

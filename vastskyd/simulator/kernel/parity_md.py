@@ -1,24 +1,25 @@
-"""Simulates mdadm and md's sysfs for raid5 and raid6 arrays."""
+"""Simulates the calls of the port for md that are only for raid5 and raid6 arrays."""
 
 import asyncio
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from vastskyd.kernel.md.parity_members import choose
+from vastskyd.kernel.md.superblock import JOURNAL, ArrayState, ParityMember, with_role
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError
 from vastskyd.ports.md import ParityGeometry
+from vastskyd.simulator.kernel.array import SUPER_GRAIN
 from vastskyd.simulator.kernel.array_members import LegSuper
-from vastskyd.simulator.kernel.blocks import CALL_TIMEOUT_S, Block, IoError
-from vastskyd.simulator.kernel.journal import Journal, read_journal_super
-from vastskyd.simulator.kernel.md import FakeMd, FoundLeg, find_legs, is_fresh
+from vastskyd.simulator.kernel.blocks import CALL_TIMEOUT_S, Bio, Block, IoError, Op
+from vastskyd.simulator.kernel.journal import (
+    JOURNAL_MEMBER,
+    Journal,
+    JournalSuper,
+    read_journal_super,
+)
+from vastskyd.simulator.kernel.md import FakeMd, FoundLeg, find_legs
 from vastskyd.simulator.kernel.parity import PARITY_LEGS, ParityArray
 
-
-@dataclass(frozen=True)
-class _Plan:
-    """How to assemble an array. Without a `tail`, the journal is formatted."""
-
-    legs: list[FoundLeg]
-    state: LegSuper
-    tail: int | None
+_FAULTY = 0xFFFE
 
 
 class FakeParityMd(FakeMd):
@@ -53,7 +54,7 @@ class FakeParityMd(FakeMd):
             if (running := self._by_uuid(uuid)) is not None:
                 return running.path
             blocks = self._unused(legs, geometry.leg_bytes)
-            # Like mdadm, it starts at a random record, which makes older ones invalid.
+            # It starts at a random record, which makes older ones invalid (r5l_load_log).
             log = Journal(self._unused_journal(journal), uuid, self._kernel.rng.getrandbits(32))
             if geometry.slots - len(blocks) > (PARITY_LEGS[geometry.level] if zeroed else 0):
                 raise ConflictError(f"{name}: too many legs are missing")
@@ -73,26 +74,45 @@ class FakeParityMd(FakeMd):
                 return running.path
             blocks = [self._kernel.find(leg) for leg in legs]
             device = self._unused_journal(journal)
-            async with self._making:
-                plan = _plan(uuid, name, blocks, device, force=force)
-                chosen = await self._kernel.call(f"examine {name}", plan, CALL_TIMEOUT_S)
-            return await self._make(f"assemble {name}", self._assemble_parity(chosen, device))
+            work = self._prepare(uuid, name, blocks, device, force=force)
+            what, key = f"write the superblocks of {name}", f"md:{uuid}"
+            chosen, log = await self._kernel.call(what, work, CALL_TIMEOUT_S, exclusive_key=key)
+            return await self._make(f"assemble {name}", self._assemble_parity(chosen, log, device))
 
-    async def _assemble_parity(self, plan: _Plan, journal: Block) -> str:
-        state = plan.state
-        tail = self._kernel.rng.getrandbits(32) if plan.tail is None else plan.tail
-        log = Journal(journal, state.array_uuid, tail)
+    async def _prepare(
+        self, uuid: str, name: str, blocks: list[Block], journal: Block, *, force: bool
+    ) -> tuple[list[FoundLeg], JournalSuper]:
+        """Follows prepare_members in kernel/md/parity.py; the real code chooses the legs."""
+        found = {leg.block.name: leg for leg in await find_legs(uuid, blocks)}
+        log = await read_journal_super(journal)
+        if log is not None and log.array.array_uuid != uuid:
+            raise ConflictError(f"the journal of array {name} belongs to another array")
+        members = {device: _as_member(leg.super) for device, leg in found.items()}
+        start = choose(name, members, log and _as_member(log.array), force=force)
+        shared = replace(found[start.legs[0]].super, member=JOURNAL_MEMBER)
+        tail = self._kernel.rng.getrandbits(32) if log is None else log.tail
+        if (levelled := JournalSuper(_with_state(shared, start.state), tail)) != log:
+            await journal.submit(levelled.write())
+        legs = []
+        for leg in (found[device] for device in start.legs):
+            legs.append(FoundLeg(leg.block, _with_state(leg.super, start.state)))
+            if legs[-1] != leg:
+                await leg.block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, legs[-1].super))
+        return legs, levelled
+
+    async def _assemble_parity(self, legs: list[FoundLeg], log: JournalSuper, device: Block) -> str:
+        state = log.array
+        journal = Journal(device, state.array_uuid, log.tail)
         geometry = ParityGeometry(state.level, state.copies, state.size_bytes)
-        array = ParityArray(self._kernel, self._free_name(), state.array_uuid, geometry, log)
-        await self._bind(array, plan.legs, state)
-        if not (state.clean or array.degraded()):
-            array.need_resync = array.all_bits()
-        log.open(array.label)
+        array = ParityArray(self._kernel, self._free_name(), state.array_uuid, geometry, journal)
+        array.need_resync = 0 if state.clean else array.all_bits()
+        await self._bind(array, legs, state)
+        journal.open(array.label)
         await asyncio.shield(self._kernel.spawn(self._start(array)))
         return array.path
 
     async def _start(self, array: ParityArray) -> None:
-        """Runs in the kernel, so it continues if mdadm is killed."""
+        """Runs in the kernel, so it continues if its caller is killed."""
         try:
             await array.start()
         except IoError:
@@ -110,37 +130,22 @@ class FakeParityMd(FakeMd):
             await self._start_check(self._parity(device), "repair")
 
 
-async def _plan(uuid: str, name: str, blocks: list[Block], journal: Block, *, force: bool) -> _Plan:
-    """Chooses the legs. The journal's superblock counts like a leg's: it can be stale, or be the
-    freshest and make legs stale (drivers/md/md.c: analyze_sbs, super_1_validate)."""
-    found = [leg for leg in await find_legs(uuid, blocks) if not leg.super.recovering]
-    if not found:
-        raise ConflictError(f"{name}: no leg has a complete share of the array")
-    found.sort(key=lambda leg: -leg.super.events)
-    newest = state = found[0].super
-    tail = None
-    if (on_journal := await read_journal_super(journal)) is not None:
-        if on_journal.array.array_uuid != uuid:
-            raise ConflictError(f"{name}: {journal.name} is not its journal")
-        if on_journal.array.events + 1 < newest.events and not newest.journal_failed:
-            raise ConflictError(f"{name}: its journal is stale")
-        state, tail = max(newest, on_journal.array, key=lambda each: each.events), on_journal.tail
-    needed = state.copies - PARITY_LEGS[state.level]
-    legs = [leg for leg in _current(found, state) if is_fresh(leg.super, newest)]
-    if force and len(state.roles) < needed <= len(found):
-        last = found[needed - 1].super
-        legs = _current(found, last)
-        state = replace(last, events=state.events, clean=False)
-    if len(legs) < needed:
-        raise ConflictError(f"{name}: only {len(legs)} legs are up to date")
-    if tail is None or newest.journal_failed:
-        state = replace(state, clean=False)
-    return _Plan(legs, state, tail)
+def _as_member(content: LegSuper) -> ParityMember:
+    """Converts a superblock. The real device numbers are one higher, so the journal has 0."""
+    roles: tuple[int, ...] = (_FAULTY if content.journal_failed else JOURNAL,)
+    for number, slot in content.roles:
+        roles = with_role(roles, number + 1, slot)
+    state = ArrayState(content.events, roles, None if content.clean else 0)
+    is_complete = content.member + 1 in state.placed and not content.recovering
+    data_legs = content.copies - PARITY_LEGS[content.level]
+    return ParityMember(content.member + 1, is_complete, content.copies, data_legs, state)
 
 
-def _current(found: list[FoundLeg], state: LegSuper) -> list[FoundLeg]:
-    """Returns the legs that this superblock counts as working, and that are not stale."""
-    roles = dict(state.roles)
-    return [
-        leg for leg in found if leg.super.events + 1 >= state.events and leg.super.member in roles
-    ]
+def _with_state(content: LegSuper, state: ArrayState) -> LegSuper:
+    return replace(
+        content,
+        events=state.events,
+        roles=tuple((number - 1, state.roles[number]) for number in sorted(state.placed)),
+        clean=state.resync_from is None,
+        journal_failed=state.journal is None,
+    )
