@@ -24,9 +24,12 @@ STORMS = {
     "lossy": lossy_storm.run,
     "clones": clone_storm.run,
     "served": served_storm.run,
+    "parity-storm": storm.ParityStorm.run_seed,
+    "parity-lossy": lossy_storm.LossyParityStorm.run_seed,
+    "parity-clones": clone_storm.ParityCloneStorm.run_seed,
 }
 """In "lossy" ones the manager's records are lost, too."""
-MODES = (Mode.SAFETY.value, Mode.LIVENESS.value, *STORMS)
+MODES = (*(mode.value for mode in Mode), *STORMS)
 STORM_HOURS = 0.12
 MESSAGE_MOST = 900
 

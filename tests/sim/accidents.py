@@ -394,7 +394,7 @@ class Accidents:
 
     def _new_media(self, whose: str, found: str) -> FakeMedia:
         self._made += 1
-        return FakeMedia(f"{whose}-new{self._made}", DISK_BYTES, found)
+        return FakeMedia(f"{whose}-new{self._made}", self.cluster.disk_bytes, found)
 
     def check_foreign(self) -> None:
         for media, before in self.foreign:

@@ -4,7 +4,7 @@ import asyncio
 import random
 from functools import partial
 
-from tests.sim.storm import CALM_S, GRAINS, NAMES, Storm, carry_out
+from tests.sim.storm import CALM_S, GRAINS, NAMES, ParityStorm, Storm, carry_out
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
@@ -95,6 +95,10 @@ class CloneStorm(Storm):
         """A request that nobody waits for any more may still use it."""
         await carry_out(self.cluster, requests.DetachVolume(volume=name))
         return not self.cluster.owner(name)
+
+
+class ParityCloneStorm(ParityStorm, CloneStorm):
+    pass
 
 
 run = CloneStorm.run_seed

@@ -125,10 +125,11 @@ def with_managers(seed: int, shape: Shape) -> Shape:
 class SimCluster(DaemonCluster):
     """`shape` says which hosts there are, `racks` where. Their daemons start at once. Volumes with
     more than one copy get the `layout`. `changes`: how often the administrator of a random run asks
-    for another layout or number of copies."""
+    for another layout or number of copies, and `with_parity`: whether mostly for raid5 or raid6."""
 
     layout = Layout.RAID1
     changes = 0.15
+    with_parity = False
 
     def __init__(
         self,

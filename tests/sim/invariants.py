@@ -1,10 +1,12 @@
-"""Checks five invariants of a simulated cluster against the state of its simulated hardware.
+"""Checks seven invariants of a simulated cluster against the state of its simulated hardware.
 
 1. Writes proceed whenever a write quorum and free space exist.
 2. No rebuild starts without a fault.
 3. A block never changes between two reads without a write.
 4. A snapshot holds the data of its stated time.
 5. A host that is declared safe to switch off is.
+6. With parity, a block that nobody wrote to never changes, whichever legs are lost next.
+7. With parity, no write stays suspended while vastskyd is down.
 
 `Invariants(cluster)` installs all of them. Violations are added to `world.failures`. Power cuts are
 noticed automatically; any other fault has to be declared with `Faults.during`.
@@ -16,9 +18,11 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from tests.sim.cluster import Grain, Read, SimCluster, Write
+from tests.sim.cluster import LEG_TIMEOUT_S, Grain, Read, SimCluster, Write
+from tests.sim.parity_invariants import watch_parity
 from tests.sim.snapshots import Contents
 from vastskyd.manager.state.cluster_state import ClusterState, read
+from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import AttachmentState, DiskState, LegState, Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
@@ -30,6 +34,8 @@ from vastskyd.simulator.loop import EPOCH_S
 ANYWHERE = ""
 # Enough to notice a dead host, elect a manager and commit a smaller in-sync set.
 STALL_MAX_S = 30.0
+# A head waits longer for a parity leg, because it would have to be rebuilt in full.
+PARITY_LEG_TIMEOUT_S = 6 * LEG_TIMEOUT_S
 LOOK_EVERY_S = 5.0
 # How long after its end a fault may still cost a leg.
 AFTERMATH_S = 60.0
@@ -115,9 +121,15 @@ def managers(state: ClusterState) -> tuple[NodeId, ...]:
     return cluster.managers or (cluster.manager,)
 
 
+def needed_legs(segment: Segment) -> int:
+    """Returns how many in-sync legs hold all data of a segment."""
+    return segment.parity.data_legs if segment.parity else 1
+
+
 class WritesProceed(_Invariant):
     """A write completes within STALL_MAX_S if its head owns the volume, a majority of the managers
-    runs, each segment has a working in-sync leg, and its pool has space or can get some."""
+    runs, each segment and journal has the in-sync legs it needs, and its pool has space or can get
+    some."""
 
     async def run(self) -> None:
         since_s: dict[int, float] = {}
@@ -130,13 +142,17 @@ class WritesProceed(_Invariant):
                 if now_s - write.began_s > 1.0 and self._can_proceed(write)
             }
             for tag, began_s in since_s.items():
-                if now_s - began_s >= STALL_MAX_S:
-                    write = pending[tag]
+                write = pending[tag]
+                if now_s - began_s >= STALL_MAX_S + self._parity_wait_s(write):
                     self._violated(
                         f"a write to {write.volume} on {write.head} has waited since"
                         f" {write.began_s:.1f} s, despite a quorum and free space"
                     )
                     since_s[tag] = math.inf
+
+    def _parity_wait_s(self, write: Write) -> float:
+        volume = self._cluster.state().volume_named(write.volume)
+        return PARITY_LEG_TIMEOUT_S if volume is not None and volume.journals else 0.0
 
     def _can_proceed(self, write: Write) -> bool:
         last_look_s = self._world.now_s() - LOOK_EVERY_S
@@ -153,8 +169,9 @@ class WritesProceed(_Invariant):
             attachment.state is AttachmentState.ATTACHED
             and 2 * len(running) > len(managers(state))
             and all(
-                any(self._working_host(state, extent) for extent in segment.in_sync())
-                for segment in volume.segments
+                sum(bool(self._working_host(state, extent)) for extent in segment.in_sync())
+                >= needed_legs(segment)
+                for segment in required_segments(volume)
             )
             and (not self._has_full_pool(write.head) or self._has_free_space(state, volume))
         )
@@ -202,20 +219,23 @@ class NoRebuildWithoutFault(_Invariant):
             heads.get(host, -math.inf) > now_s - AFTERMATH_S for host in faulty
         ):
             return
-        for segment in volume.segments:
-            if segment.index < len(before.segments):
-                self._compare(volume, before.segments[segment.index], segment, faulty)
-            elif len(segment.in_sync()) < self._copies(volume) and self._is_calm(faulty):
+        known = {segment.index: segment for segment in (*before.segments, *before.journals)}
+        for segment in volume.active_segments():
+            if segment.index in known:
+                self._compare(volume, known[segment.index], segment, faulty)
+            elif len(segment.in_sync()) < self._copies(volume, segment) and self._is_calm(faulty):
                 self._violated(f"{volume.name}: new segment {segment.index} lacks copies")
 
-    def _copies(self, volume: Volume) -> int:
-        """Returns how many copies the volume has, apart from those that are being added."""
+    def _copies(self, volume: Volume, segment: Segment) -> int:
+        """Returns how many legs a new segment needs, apart from copies that are being added."""
+        if segment.parity or segment.copies:
+            return volume.copies_of(segment)
         return min(volume.copies, len(volume.segments[0].in_sync()))
 
     def _compare(self, volume: Volume, before: Segment, after: Segment, faulty: set[str]) -> None:
         states = {leg.extent: leg.state for leg in before.legs}
         where = f"{volume.name}, segment {after.index}"
-        has_surplus = len(after.legs) > volume.copies
+        has_surplus = len(after.legs) > volume.copies_of(after)
         for leg in after.legs:
             if leg.state in _COMPLETE:
                 continue
@@ -314,15 +334,17 @@ class SwitchingOffIsSafe(_Invariant):
             if not (is_accepted and "manager" in job.message):
                 yield f"only {left} of the managers remain"
         for volume in state.volumes.values():
-            for segment in volume.segments:
+            for segment in required_segments(volume):
                 nodes = {leg.extent: state.disk_of(leg.extent) for leg in segment.all_legs()}
                 here = {e for e, disk in nodes.items() if disk is not None and disk.node == host}
                 others = {d.node for e in segment.in_sync() if (d := nodes[e]) is not None} - gone
                 if plan.empty and any(state.extents[e].disk in state.disks for e in here):
                     yield f"it still has a leg of {volume.name}"
-                is_lost = not others and not here.isdisjoint(segment.in_sync())
+                is_lost = len(others) < needed_legs(segment) and not here.isdisjoint(
+                    segment.in_sync()
+                )
                 if is_lost and not (plan.forced and volume.name in job.message):
-                    yield f"no other host has segment {segment.index} of {volume.name}"
+                    yield f"the other hosts lack segment {segment.index} of {volume.name}"
 
     def _known_to_be_off(self) -> set[str]:
         world = self._world
@@ -334,7 +356,7 @@ class SwitchingOffIsSafe(_Invariant):
 
 
 class Invariants:
-    """Installs the five checkers in a cluster whose hosts all exist."""
+    """Installs the checkers in a cluster whose hosts all exist."""
 
     def __init__(self, cluster: SimCluster) -> None:
         world, checker = cluster.world, cluster.checker
@@ -342,6 +364,7 @@ class Invariants:
         self._rebuilds = NoRebuildWithoutFault(cluster, self.faults)
         self._switching = SwitchingOffIsSafe(cluster, self.faults)
         world.spawn(WritesProceed(cluster, self.faults).run())
+        world.spawn(watch_parity(cluster))
         checker.on_reread.append(ReadsAreStable(cluster, self.faults).reread)
         checker.snapshots.on_check.append(SnapshotsHaveTheirTime(cluster, self.faults).checked)
         for store in (*world.stores.values(), world.shared.records):

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 
-from tests.sim.storm import CALM_S, NAMES, STORM_S, Storm
+from tests.sim.storm import CALM_S, NAMES, STORM_S, ParityStorm, Storm
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
@@ -63,6 +63,10 @@ class LossyStorm(Storm):
         for volume in list(self.cluster.state().volumes.values()):
             if volume.name not in NAMES:
                 await self.cluster.delete(volume.name)
+
+
+class LossyParityStorm(LossyStorm, ParityStorm):
+    pass
 
 
 run = LossyStorm.run_seed

@@ -22,12 +22,20 @@ from tests.sim.cluster import (
     kept_apart,
     with_managers,
 )
-from tests.sim.invariants import Invariants
-from tests.sim.shapes import varied
-from tests.sim.storm import GRAINS, carry_out, next_request
+from tests.sim.invariants import Invariants, needed_legs
+from tests.sim.shapes import varied, varied_for_parity
+from tests.sim.storm import GRAINS, ParityStorm, carry_out, next_request
 from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Disk, DiskState, Encryption, Layout, Volume
+from vastskyd.model.cluster.records import (
+    Disk,
+    DiskState,
+    Encryption,
+    FailureDomain,
+    Layout,
+    Volume,
+)
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
@@ -44,6 +52,8 @@ POLICY = Policy(rebuild_delay_s=600.0, segment_max_bytes=16 * MIB)
 class Mode(StrEnum):
     SAFETY = "safety"
     LIVENESS = "liveness"
+    PARITY_SAFETY = "parity-safety"
+    PARITY_LIVENESS = "parity-liveness"
 
 
 class Season:
@@ -56,16 +66,20 @@ class Season:
         rng = random.Random(f"{seed}:season")
         shape, copies_apart = kept_apart(seed, rng.choice((APART, TOGETHER, RACKED)))
         shape, hardware = varied(seed, shape)
+        with_parity = mode in (Mode.PARITY_SAFETY, Mode.PARITY_LIVENESS)
+        if with_parity:
+            (shape, hardware), copies_apart = varied_for_parity(seed), FailureDomain.HOST
         self.cluster = SimCluster(
             seed,
             with_managers(seed, shape),
             policy=POLICY,
-            disk_bytes=DISK_BYTES,
+            disk_bytes=ParityStorm.disk_bytes if with_parity else DISK_BYTES,
             racks=RACKS if shape is RACKED else None,
             copies_apart=copies_apart,
             encryption=random.Random(f"{seed}:encryption").choice(list(Encryption)),
             hardware=hardware,
         )
+        self.cluster.with_parity = with_parity
         self.world = self.cluster.world
         self.world.tracing = tracing
         self.accidents = Accidents(self.cluster, self.world.rng("accidents"))
@@ -82,7 +96,7 @@ class Season:
         self._used = [
             self.cluster.spawn(self._program(name, number)) for name in NAMES for number in range(2)
         ]
-        if self.mode is Mode.LIVENESS:
+        if self.mode in (Mode.LIVENESS, Mode.PARITY_LIVENESS):
             self._used.append(self.cluster.spawn(self.watch.run()))
             while self.world.now_s() < self.length_s:
                 await self._round()
@@ -239,8 +253,9 @@ class Season:
             return self._uses(volume, disk)
         extents = self.cluster.state().extents
         return any(
-            all(e in extents and extents[e].disk == disk.id for e in segment.in_sync())
-            for segment in volume.segments
+            sum(e not in extents or extents[e].disk != disk.id for e in segment.in_sync())
+            < needed_legs(segment)
+            for segment in required_segments(volume)
             if segment.in_sync()
         )
 

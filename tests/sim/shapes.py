@@ -1,4 +1,4 @@
-"""Builds simulated clusters like those of real installations: one to three hosts with all roles,
+"""Builds simulated clusters like those of real installations: one to six hosts with all roles,
 volumes up to 16 TiB, slow disks with volatile caches, and unordered addresses."""
 
 import random
@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from tests.sim.cluster import POLICY, TUNING, SimCluster
+from tests.sim.cluster import APART, POLICY, TOGETHER, TUNING, SimCluster
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.cluster.records import FailureDomain, Role
 from vastskyd.model.units import GIB, MIB, align_up
@@ -43,6 +43,14 @@ def varied(seed: int, shape: Shape) -> tuple[Shape, Hardware]:
     rng = random.Random(f"{seed}:hardware")
     hardware = ROTATING if rng.random() < 1 / 3 else PLAIN_HARDWARE
     return (all_roles(2) if len(shape) == 3 and rng.random() < 0.5 else shape), hardware
+
+
+def varied_for_parity(seed: int) -> tuple[Shape, Hardware]:
+    """Returns the cluster of a random run with parity: three hosts with disks, which leaves none to
+    rebuild on, or up to six. Two thirds of the seeds have ROTATING hardware."""
+    rng = random.Random(f"{seed}:parity")
+    shape = rng.choice((APART, TOGETHER, *(all_roles(hosts, disks=1) for hosts in range(3, 7))))
+    return shape, rng.choice((ROTATING, ROTATING, PLAIN_HARDWARE))
 
 
 def converged(

@@ -10,10 +10,18 @@ from functools import partial
 
 from tests.sim.cluster import APART, TOGETHER, SimCluster, kept_apart, with_managers
 from tests.sim.invariants import Invariants
-from tests.sim.shapes import varied
+from tests.sim.shapes import varied, varied_for_parity
 from tests.sim.survey import Watch
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Encryption, Layout, Transport, VolumeState
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.records import (
+    Encryption,
+    FailureDomain,
+    Layout,
+    Role,
+    Transport,
+    VolumeState,
+)
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
@@ -54,12 +62,15 @@ class Storm:
 
     disk_bytes = DISK_BYTES
     several_managers = True
+    with_parity = False
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
         rng = random.Random(f"{seed}:shape")
         shape, self.copies_apart = kept_apart(seed, rng.choice((APART, TOGETHER)))
         shape, hardware = varied(seed, shape)
+        if self.with_parity:
+            (shape, hardware), self.copies_apart = varied_for_parity(seed), FailureDomain.HOST
         self.cluster = SimCluster(
             seed,
             with_managers(seed, shape) if self.several_managers else shape,
@@ -70,6 +81,7 @@ class Storm:
             encryption=random.Random(f"{seed}:encryption").choice(list(Encryption)),
             hardware=hardware,
         )
+        self.cluster.with_parity = self.with_parity
         self.world = self.cluster.world
         self.copies = {name: rng.choice((2, 2, 2, 3, 1)) for name in NAMES}
         force = rng.choice((0.3, 1.0, 3.0))
@@ -300,13 +312,20 @@ def next_request(cluster: SimCluster, rng: random.Random, name: str, copies: int
     if not exists:
         cluster.checker.forget(name)
         standby = tuple(NodeId(head) for head in heads) if rng.random() < 0.5 else ()
+        layout, legs = (
+            _parity_geometry(cluster, rng) if cluster.with_parity else (cluster.layout, 0)
+        )
         return requests.CreateVolume(
             name=name,
             size_bytes=24 * MIB,
-            copies=copies,
+            copies=2 if legs else copies,
             standby=standby,
-            layout=cluster.layout,
+            layout=layout,
+            legs=legs,
         )
+    if cluster.with_parity and rng.random() < cluster.changes:
+        layout, legs = _parity_geometry(cluster, rng)
+        return requests.SetLayout(volume=name, layout=layout, legs=legs)
     if rng.random() < cluster.changes:
         layout, number = rng.choice(PLAIN_LAYOUTS), rng.randint(1, 3)
         change = rng.random()
@@ -335,12 +354,27 @@ def next_request(cluster: SimCluster, rng: random.Random, name: str, copies: int
     return requests.DetachVolume(volume=name)
 
 
+def _parity_geometry(cluster: SimCluster, rng: random.Random) -> tuple[Layout, int]:
+    """Returns a layout with parity and a number of legs for which the cluster has enough hosts."""
+    hosts = sum(Role.STORAGE in host.roles for host in cluster.world.hosts.values())
+    layouts = [
+        layout for layout, traits in LAYOUTS.items() if traits.legs and traits.legs[0] <= hosts
+    ]
+    layout = rng.choice(layouts)
+    return layout, rng.choice([legs for legs in LAYOUTS[layout].legs if legs <= hosts])
+
+
 def _snapshot_request(cluster: SimCluster, rng: random.Random, name: str) -> Record:
     pool = cluster.state_of(name).pool
     if pool is not None and pool.snapshots and rng.random() < 0.5:
         snapshot = rng.choice(pool.snapshots).name
         return requests.DeleteSnapshot(volume=name, snapshot=snapshot)
     return requests.CreateSnapshot(volume=name, name=f"s{rng.randrange(1000)}")
+
+
+class ParityStorm(Storm):
+    disk_bytes = 1024 * MIB  # a journal is large beside these small segments
+    with_parity = True
 
 
 run = Storm.run_seed

@@ -38,9 +38,13 @@ class Losses:
     def note(self, dead: dict[str, FakeMedia]) -> None:
         for volume in self._cluster.state().volumes.values():
             for segment in volume.segments:
-                whole = [e for e in segment.in_sync() if self._works(e, dead)]
-                if len(whole) < recovery_quorum(len(segment.in_sync())):
+                journals = [volume.segment(segment.parity.journal)] if segment.parity else []
+                if not all(self._has_quorum(each, dead) for each in (segment, *journals)):
                     self._doubtful[volume.id, segment.index] = None
+
+    def _has_quorum(self, segment: Segment, dead: dict[str, FakeMedia]) -> bool:
+        whole = [e for e in segment.in_sync() if self._works(e, dead)]
+        return len(whole) >= recovery_quorum(len(segment.in_sync()), segment.parity)
 
     def _works(self, extent: ExtentId, dead: dict[str, FakeMedia]) -> bool:
         disk = self._cluster.state().disk_of(extent)
@@ -195,7 +199,8 @@ class Watch:
             first = 0
             for segment in volume.segments:
                 count = segment.length_bytes // GRAIN_BYTES
-                legs = [self._on_leg(extent, count) for extent in segment.in_sync()]
+                mirrored = () if segment.parity else segment.in_sync()  # see RowsRestoreTheirData
+                legs = [self._on_leg(extent, count) for extent in mirrored]
                 if any(leg is not None and (leg[-1] or leg[count]) for leg in legs):
                     return f"{volume.name}, segment {segment.index}: a guard was written to"
                 for grain in range(count):

@@ -7,12 +7,13 @@ from tests.sim.cross.cell import Cell, Result, cells, run
 from tests.sim.cross.operations import OPERATIONS
 from tests.sim.cross.scenario import SETUPS
 from tests.sim.cross.states import STATES
+from tests.tiers import long_except
 
 DONE, REFUSED, WAITS = Result.DONE, Result.REFUSED, Result.WAITS
 
 # The default tier, with the outcome that each cell has while its state lasts; None where a
 # race decides.
-SAMPLE = {
+DEFAULT_SAMPLE = {
     "one-host/healthy/maintain-head": REFUSED,
     "one-host/disk-missing/more-copies": REFUSED,
     "one-host/pool-full/snapshot": REFUSED,
@@ -53,10 +54,20 @@ SAMPLE = {
     "three-managers/off-for-maintenance/maintain-peer": WAITS,
     "three-managers/changing-managers/maintain-head": DONE,
     "three-managers/served/managers": DONE,
+    "three-hosts-raid5/healthy/widen": REFUSED,
 }
+# These complete the sample, but take several seconds each.
+LONG_SAMPLE = {
+    "three-hosts-two-copies/with-snapshot/to-parity": DONE,
+    "three-hosts-raid5/host-down/maintain-peer": WAITS,
+    "four-hosts-raid5-thin/widening/widen": DONE,
+    "four-hosts-raid5-16t/healthy/narrow": DONE,
+    "six-hosts-raid6/healthy/maintain-peer": DONE,
+}
+SAMPLE = DEFAULT_SAMPLE | LONG_SAMPLE
 
 
-@pytest.mark.parametrize("name", SAMPLE)
+@pytest.mark.parametrize("name", long_except(SAMPLE, *DEFAULT_SAMPLE))
 def test_sample(name: str) -> None:
     outcome = run(Cell(*name.split("/")))
     assert SAMPLE[name] in (outcome.result, None), outcome.message

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.sim import clone_storm, lossy_storm, served_storm, storm
+from tests.sim.__main__ import STORMS
 from tests.tiers import long_except
 
 
@@ -38,6 +39,17 @@ def test_services_follow_their_volumes(seed: int) -> None:
         served_storm.run(seed)
     except Exception as error:
         said = f"seed {seed} (python -m tests.sim --mode served --only {seed}): {error}"
+        raise AssertionError(said) from error
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mode", ["parity-storm", "parity-lossy", "parity-clones"])
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_random_faults_with_parity(mode: str, seed: int) -> None:
+    try:
+        STORMS[mode](seed, None)
+    except Exception as error:
+        said = f"seed {seed} (python -m tests.sim --mode {mode} --only {seed}): {error}"
         raise AssertionError(said) from error
 
 

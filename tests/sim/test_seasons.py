@@ -14,7 +14,7 @@ from tests.tiers import long_except
 HOURS = 1.0
 
 
-@pytest.mark.parametrize("mode", list(Mode))
+@pytest.mark.parametrize("mode", long_except(list(Mode), Mode.SAFETY, Mode.LIVENESS))
 @pytest.mark.parametrize("seed", long_except(range(1, 3), 1))
 def test_long_randomized_run(mode: Mode, seed: int) -> None:
     accidents: Counter[str] = Counter()

@@ -36,6 +36,8 @@ def cells() -> Iterator[Cell]:
     for setup_name, setup in SETUPS.items():
         for state_name, state in STATES.items():
             for name, operation in OPERATIONS.items():
+                if setup.only and name not in setup.only:
+                    continue
                 without_other = state.without_other
                 if state.applies(setup) and operation.applies(setup, without_other=without_other):
                     yield Cell(setup_name, state_name, name)

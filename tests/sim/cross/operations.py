@@ -10,6 +10,7 @@ from tests.sim.shares import add_user, new_share, served
 from tests.sim.snapshots import Contents
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Layout, Transport
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import NodeId
@@ -262,7 +263,7 @@ class CreateShare(Operation):
     needs_hosts = needs_space = True
 
     async def start(self) -> Job:
-        copies = self.scenario.setup.copies
+        copies = self.scenario.setup.mirrors
         request = new_share(size_bytes=8 * MIB, copies=copies, address="192.0.2.13/24")
         return await self.cluster.start_job(request)
 
@@ -278,13 +279,13 @@ class CreateStore(Operation):
     needs_hosts = needs_space = True
 
     async def start(self) -> Job:
-        return await self.cluster.start_job(stores.new_store(copies=self.scenario.setup.copies))
+        return await self.cluster.start_job(stores.new_store(copies=self.scenario.setup.mirrors))
 
     async def completed(self, job: Job | None) -> None:
         cluster = self.cluster
         stores.put(cluster, "a")
         await cluster.do(stores.new_key())
-        await cluster.do(stores.new_set(copies=self.scenario.setup.copies))
+        await cluster.do(stores.new_set(copies=self.scenario.setup.mirrors))
         await cluster.do(stores.removal(1))
         assert await stores.sets_of(cluster, "a") == [2]
         await cluster.do(requests.DeleteStore(store="media"))
@@ -292,6 +293,10 @@ class CreateStore(Operation):
 
 class _SetCopies(Operation):
     change = 0
+
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return not setup.has_parity
 
     async def start(self) -> Job:
         copies = self.scenario.setup.copies + self.change
@@ -318,13 +323,52 @@ class FewerCopies(_SetCopies):
 class ChangeLayout(Operation):
     needs_hosts = needs_space = is_exclusive = True
 
+    def target(self) -> tuple[Layout, int]:
+        """Returns the new layout, and its number of copies or legs."""
+        layout = Layout.MIRROR if self.expected.layout is Layout.RAID1 else Layout.RAID1
+        return layout, min(self.expected.copies, self.scenario.setup.mirrors)
+
     async def start(self) -> Job:
-        layout = Layout.RAID1 if self.expected.layout is Layout.MIRROR else Layout.MIRROR
+        layout, count = self.target()
+        copies, legs = (0, count) if LAYOUTS[layout].parity_legs else (count, 0)
         job = await self.cluster.start_job(
-            requests.SetLayout(volume=self.scenario.name, layout=layout)
+            requests.SetLayout(volume=self.scenario.name, layout=layout, copies=copies, legs=legs)
         )
-        self.expected.layout = layout
+        self.expected.layout, self.expected.copies = layout, count
         return job
+
+
+class ToParity(ChangeLayout):
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return setup.hosts == 3 and setup.managers == 1 and not setup.has_parity
+
+    def target(self) -> tuple[Layout, int]:
+        return Layout.RAID5, 3
+
+
+class Widen(ChangeLayout):
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return setup.has_parity
+
+    def impossible(self) -> str:
+        setup = self.scenario.setup
+        return f"{setup.copies + 1} .*hosts" if setup.copies == setup.hosts else ""
+
+    def target(self) -> tuple[Layout, int]:
+        return self.scenario.setup.layout, self.scenario.setup.copies + 1
+
+
+class Narrow(ChangeLayout):
+    """A raid6 with the fewest legs becomes a raid5."""
+
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return setup.has_parity and setup.copies > 3
+
+    def target(self) -> tuple[Layout, int]:
+        return Layout.RAID5, self.scenario.setup.copies - 1
 
 
 class ChangeTransport(Operation):
@@ -436,6 +480,9 @@ OPERATIONS: dict[str, type[Operation]] = {
     "more-copies": MoreCopies,
     "fewer-copies": FewerCopies,
     "layout": ChangeLayout,
+    "to-parity": ToParity,
+    "widen": Widen,
+    "narrow": Narrow,
     "transport": ChangeTransport,
     "maintain-head": MaintainHead,
     "maintain-peer": MaintainPeer,

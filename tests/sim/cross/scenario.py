@@ -12,6 +12,7 @@ from tests.sim.invariants import STALL_MAX_S, Invariants, managers
 from tests.sim.shapes import INSTANT, ROTATING, converged
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Encryption, ExtentState, Layout, Transport
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB, TIB
@@ -27,7 +28,8 @@ _SLOW_COPIES = replace(POLICY, sync_rate_max_kib_s=32_768)
 
 @dataclass(frozen=True)
 class Setup:
-    """A cluster whose hosts have all roles, and the volume in it."""
+    """A cluster whose hosts have all roles, and the volume in it. With parity, `copies` is the
+    number of legs."""
 
     hosts: int
     copies: int
@@ -36,10 +38,21 @@ class Setup:
     thin: bool = False
     size_bytes: int = 48 * MIB
     disks: int = 1
+    # The names of its operations, if not all of them are worth their time.
+    only: tuple[str, ...] = ()
 
     @property
     def is_large(self) -> bool:
         return self.size_bytes > GIB
+
+    @property
+    def has_parity(self) -> bool:
+        return bool(LAYOUTS[self.layout].parity_legs)
+
+    @property
+    def mirrors(self) -> int:
+        """The number of copies for other, mirrored volumes."""
+        return min(self.copies, 3)
 
     @property
     def failure_domains(self) -> int:
@@ -59,6 +72,9 @@ class Setup:
         )
 
 
+_RESHAPING = ("grow", "layout", "widen", "narrow")
+_ON_SEGMENTS = (*_RESHAPING, "snapshot", "rollback", "clone", "backup", "restore", "transport")
+_ON_HOSTS = ("maintain-head", "maintain-peer", "empty-head")
 SETUPS = {
     "one-host": Setup(hosts=1, copies=2, disks=3),
     "two-hosts": Setup(hosts=2, copies=2),
@@ -68,6 +84,12 @@ SETUPS = {
     "three-hosts": Setup(hosts=3, copies=3),
     "three-hosts-two-copies": Setup(hosts=3, copies=2),
     "three-managers": Setup(hosts=3, copies=3, managers=3),
+    "three-hosts-raid5": Setup(3, 3, layout=Layout.RAID5, only=(*_ON_SEGMENTS, *_ON_HOSTS)),
+    "four-hosts-raid5-thin": Setup(
+        4, 3, layout=Layout.RAID5, thin=True, only=("widen", "empty-head")
+    ),
+    "four-hosts-raid5-16t": Setup(4, 4, layout=Layout.RAID5, size_bytes=16 * TIB, only=("narrow",)),
+    "six-hosts-raid6": Setup(6, 5, layout=Layout.RAID6, only=(*_RESHAPING, "maintain-peer")),
 }
 
 
@@ -116,7 +138,8 @@ class Scenario:
         request = requests.CreateVolume(
             name=self.name,
             size_bytes=setup.size_bytes,
-            copies=setup.copies,
+            copies=2 if setup.has_parity else setup.copies,
+            legs=setup.copies if setup.has_parity else 0,
             layout=setup.layout,
             thin=setup.thin,
             standby=tuple(map(NodeId, cluster.heads)) if setup.hosts > 1 else (),
@@ -250,11 +273,13 @@ class Scenario:
         cluster, expected = self.cluster, self.expected
         head = await self.device_host()
         volume, kernel = cluster.state_of(self.name), self.world.hosts[head].kernel
-        legs = [leg for segment in volume.segments for leg in segment.legs]
+        legs = [leg for segment in volume.active_segments() for leg in segment.legs]
         view = await cluster.volume(self.name)
         return (
             (volume.size_bytes, volume.layout) == (expected.size_bytes, expected.layout)
             and all(len(segment.in_sync()) == expected.copies for segment in volume.segments)
+            and all(len(journal.in_sync()) == journal.copies for journal in volume.journals)
+            and len(volume.journals) == sum(bool(each.parity) for each in volume.segments)
             and {leg.transport for leg in legs} == {expected.transport}
             and {each.name for each in view.snapshots} == set(expected.snapshots)
             and (volume.id in kernel.served) == expected.served == await self.is_served()

@@ -70,7 +70,7 @@ class WithStore(State):
         return "no other host" if is_emptying else ""  # the index has a copy on each of three hosts
 
     async def begin(self) -> None:
-        copies, head = self.scenario.setup.copies, self.scenario.head
+        copies, head = self.scenario.setup.mirrors, self.scenario.head
         request = stores.new_store("other", copies=copies, head=head, address="192.0.2.21/24")
         await self.cluster.do(request)
 
@@ -194,7 +194,7 @@ class PoolFull(State):
         self._fillers: list[str] = []
         while size_bytes := await self._largest_bytes():
             self._fillers.append(f"filler{len(self._fillers)}")
-            await self.cluster.create(self._fillers[-1], size_bytes, scenario.setup.copies)
+            await self.cluster.create(self._fillers[-1], size_bytes, scenario.setup.mirrors)
         for _ in range(8):
             writes = [scenario.checker.write(scenario.head, "v", each) for each in scenario.places]
             _, waiting = await asyncio.wait(map(self.cluster.spawn, writes), timeout=10)
@@ -207,7 +207,7 @@ class PoolFull(State):
         raise AssertionError("the pool does not fill up")
 
     async def _largest_bytes(self) -> int:
-        request = requests.ExplainPlacement(size_bytes=16 * MIB, copies=self.scenario.setup.copies)
+        request = requests.ExplainPlacement(size_bytes=16 * MIB, copies=self.scenario.setup.mirrors)
         placement: views.Placement = await self.cluster.ask(request)
         return placement.largest_bytes
 
@@ -271,6 +271,14 @@ class ChangingLayout(_Running):
     operation = operations.ChangeLayout
 
 
+class Widening(_Running):
+    operation = operations.Widen
+
+    @classmethod
+    def applies(cls, setup: Setup) -> bool:
+        return setup.has_parity and setup.copies < setup.hosts
+
+
 class ChangingTransport(_Running):
     operation = operations.ChangeTransport
 
@@ -324,6 +332,7 @@ STATES: dict[str, type[State]] = {
     "cloning": Cloning,
     "backing-up": BackingUp,
     "changing-layout": ChangingLayout,
+    "widening": Widening,
     "changing-transport": ChangingTransport,
     "changing-managers": ChangingManagers,
     "rebuilding": Rebuilding,
