@@ -181,6 +181,7 @@ def test_the_largest_size_of_a_refusal_fits() -> None:
     async def body(cluster: SimCluster) -> None:
         said = await refusal(cluster, new(size_bytes=400 * MIB))
         assert "each leg needs 205.0 MiB on a separate host" in said
+        assert "raid1" not in said
         assert "volume explain 400M --layout raid5 --legs 3" in said
         explain = requests.ExplainPlacement(size_bytes=400 * MIB, layout=RAID5)
         largest_bytes = (await cluster.ask(explain)).largest_bytes
@@ -191,6 +192,7 @@ def test_the_largest_size_of_a_refusal_fits() -> None:
     simulate(body, lambda: parity_cluster(3, disk_bytes=128 * MIB))
 
 
+@pytest.mark.long
 def test_a_small_host_gets_no_leg_unless_it_is_requested() -> None:
     async def body(cluster: SimCluster) -> None:
         await create_parity(cluster, size_bytes=160 * MIB, auto_legs=True)
@@ -200,12 +202,14 @@ def test_a_small_host_gets_no_leg_unless_it_is_requested() -> None:
         said = await refusal(cluster, to(RAID5, legs=4))
         assert "it needs 100.0 MiB on each of 4 storage hosts" in said
         assert "MiB on n4" in said
+        assert "or ask for --legs 3" in await refusal(cluster, new(size_bytes=160 * MIB))
         await cluster.do(new(size_bytes=160 * MIB, auto_legs=True))
         check_geometry(cluster, RAID5, 3, "w")
 
     simulate(body, lambda: parity_cluster(4, disk_bytes=768 * MIB))
 
 
+@pytest.mark.long
 def test_a_single_host_spreads_the_legs_over_its_disks() -> None:
     async def body(cluster: SimCluster) -> None:
         await create_parity(cluster)
@@ -218,6 +222,7 @@ def test_a_single_host_spreads_the_legs_over_its_disks() -> None:
     simulate(body, lambda: converged(5, 1, disks=4))
 
 
+@pytest.mark.long
 def test_a_volume_that_was_never_attached_is_converted_at_once() -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.create(size_bytes=32 * MIB)

@@ -21,7 +21,7 @@ from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.sector_sizes import sector_size_note
 from vastskyd.model.api.requests import SetCopies, SetLayout
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
     COPIES_MAX,
     DEFAULT_LAYOUT,
@@ -86,14 +86,15 @@ def _change(
     _check(context, volume, copies, layout)
     running = context.running_jobs(JobKind.CHANGE, subject=volume.id)
     if (copies, layout) == (volume.copies, volume.layout):
-        context.records.put(msgspec.structs.replace(volume, auto_legs=auto_legs))
+        volume = msgspec.structs.replace(volume, auto_legs=auto_legs)
+        context.records.put(volume)
         return running[0] if running else _confirm(context, volume)
     changed = with_geometry(volume, copies, layout, auto_legs=auto_legs)
     for job in running:
         why = f"volume {volume.name}: superseded by a later request for {described(changed)}"
         context.fail_job(job, ConflictError(why))
     context.records.put(changed)
-    has_parity = volume.journals or LAYOUTS[layout].parity_legs
+    has_parity = uses_parity(changed)
     if has_parity and (shortage := conversion_shortage(context, changed)):
         message = f"cannot convert volume {volume.name} to {described(changed)}: {shortage}"
         raise with_absences(context, NoSpaceError(message, hint=_space_hint(context)))
@@ -108,7 +109,8 @@ def _confirm(context: PlanningContext, volume: Volume) -> Job:
         total_bytes = missing_bytes(context, volume)
         return context.start_job(JobKind.CHANGE, volume.id, volume.name, total_bytes=total_bytes)
     job = context.start_job(JobKind.CHANGE, volume.id, volume.name)
-    context.end_job(job, f"volume {volume.name} has {described(volume)} already")
+    later = ", and gets more when storage hosts are added" if volume.auto_legs else ""
+    context.end_job(job, f"volume {volume.name} has {described(volume)} already{later}")
     return context.records.jobs[job.id]
 
 
@@ -161,7 +163,7 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
         check_layout(
             context, Layout.MIRROR, "a change of layout"
         )  # both were added in the same release
-        if has_parity and not volume.journals and volume.attachment is not None:
+        if has_parity and not uses_parity(volume) and volume.attachment is not None:
             _check_offline(context, [volume.attachment.head], layout)
             check_raid456(context, volume.attachment.head)
 
@@ -207,8 +209,7 @@ def check_raid456(context: PlanningContext, head: NodeId) -> None:
 
 
 def has_parity_volumes(context: PlanningContext) -> bool:
-    volumes = context.records.volumes.values()
-    return any(each.journals or LAYOUTS[each.layout].parity_legs for each in volumes)
+    return any(map(uses_parity, context.records.volumes.values()))
 
 
 def check_reported(context: PlanningContext, nodes: list[NodeId]) -> None:

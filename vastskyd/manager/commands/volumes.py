@@ -3,8 +3,6 @@
 Each function validates the request and changes the records. The rules and the nodes do the rest.
 """
 
-from contextlib import suppress
-
 import msgspec
 
 from vastskyd.manager.commands.copies import (
@@ -27,7 +25,7 @@ from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.geometry import wanted_geometry
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.new_ids import new_volume_id
-from vastskyd.manager.state.new_segments import Placed, new_segments, place_new
+from vastskyd.manager.state.new_segments import new_segments, place_new, place_widest
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.model.api.requests import (
@@ -40,11 +38,10 @@ from vastskyd.model.api.requests import (
     SetStandby,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
-    Layout,
     Node,
     Role,
     Severity,
@@ -56,7 +53,6 @@ from vastskyd.model.errors import (
     ConflictError,
     ExistsError,
     InvalidError,
-    NoSpaceError,
     UnreachableError,
 )
 from vastskyd.model.ids import NodeId, volume_name
@@ -84,7 +80,9 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
     check_layout(context, layout)
     if request.thin:
         check_pools(context, "a thin volume")
-    placed, metadata_bytes = _place(context, request, copies, layout)
+    policy = placement_policy(context, copies, layout)
+    place = place_widest if request.auto_legs else place_new
+    placed, metadata_bytes = place(context, request.size_bytes, policy, thin=request.thin)
     volume = Volume(
         id=new_volume_id(context),
         name=name,
@@ -104,25 +102,6 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
     context.records.put(msgspec.structs.replace(volume, segments=segments))
     total_bytes = sum(extent.length_bytes for each in placed for extent in each.all_extents())
     return context.start_job(JobKind.CREATE, volume.id, name, total_bytes=total_bytes)
-
-
-def _place(
-    context: PlanningContext, request: CreateVolume, legs: int, layout: Layout
-) -> tuple[Placed, int]:
-    """With `auto_legs`, a volume starts narrower if some hosts lack the space."""
-
-    def place(count: int) -> tuple[Placed, int]:
-        policy = placement_policy(context, count, layout)
-        return place_new(context, request.size_bytes, policy, thin=request.thin)
-
-    try:
-        return place(legs)
-    except NoSpaceError:
-        for fewer in reversed(LAYOUTS[layout].legs if request.auto_legs else ()):
-            with suppress(NoSpaceError):
-                if fewer < legs:
-                    return place(fewer)
-        raise
 
 
 def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
@@ -239,7 +218,7 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
     if not context.node_status[head.id].online:
         raise UnreachableError(f"node {head.id} is unreachable", hint=unreachable_hint(head.id))
     status = context.node_status[head.id]
-    if volume.journals:
+    if uses_parity(volume):
         check_raid456(context, head.id)
     if status.report is not None and not status.knows_layouts_of(volume):
         is_parity = volume.journals and status.knows(volume.layout)

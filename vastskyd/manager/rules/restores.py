@@ -14,7 +14,7 @@ from vastskyd.manager.state.backups import tasks_of
 from vastskyd.manager.state.capacity import wanted_copies
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.geometry import count_domains, substitutes
-from vastskyd.manager.state.new_segments import new_segments, place_new
+from vastskyd.manager.state.new_segments import new_segments, place_widest
 from vastskyd.manager.state.pools import older_hosts
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
@@ -49,18 +49,18 @@ def create_restored_volume(
     thin = original.thin and not older_hosts(context)
     policy = placement_policy(context, copies, layout)
     try:
-        placed, metadata_bytes = place_new(context, original.size_bytes, policy, thin=thin)
+        placed, metadata_bytes = place_widest(context, original.size_bytes, policy, thin=thin)
     except NoSpaceError as error:
         fewer = "" if copies == 1 else f"restore it with fewer than {copies} copies: --copies"
-        if policy.parity_legs:
-            fewer = "restore it as a mirror: --copies"
         hint = "; or ".join(filter(None, (error.hint, fewer)))
+        if policy.parity_legs:  # the error's own hint names options that a restore lacks
+            hint = "enrol disks or delete volumes; or restore it as a mirror: --copies"
         raise NoSpaceError(error.message, hint=hint) from error
     volume = Volume(
         id=task.volume,
         name=name,
         size_bytes=align_up(original.size_bytes),
-        copies=copies,
+        copies=len(placed[0].extents),
         layout=layout,
         state=VolumeState.CREATING,
         segments=(),

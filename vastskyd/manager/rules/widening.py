@@ -1,5 +1,7 @@
 """Gives volumes with `auto_legs` more legs when the cluster has more storage hosts."""
 
+from collections import Counter
+
 from vastskyd.manager.rules.copy_changes import (
     is_changed,
     running_changes,
@@ -22,7 +24,15 @@ def widen_volumes(context: PlanningContext) -> None:
     narrow = [volume for volume in volumes if volume.copies < legs[volume.layout]]
     if not narrow or _is_one_changing(context):
         return
+    largest: Counter[str] = Counter()
+    for space in context.free_spaces():
+        domain = space.location.domain(context.failure_domain)
+        largest[domain] = max(largest[domain], space.largest_bytes)
     for volume in narrow:
+        # A full host keeps many volumes narrow for good, so rule that out cheaply.
+        least_bytes = volume.segments[0].length_bytes // legs[volume.layout]
+        if sum(each >= least_bytes for each in largest.values()) <= volume.copies:
+            continue
         if volume.state is not VolumeState.AVAILABLE or volume.restoring or volume.growing:
             continue
         if not is_changed(context, volume):

@@ -1,6 +1,7 @@
 """Places new segments and their journals, and creates their records."""
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from itertools import chain
 
 import msgspec
@@ -171,6 +172,19 @@ def place_new(
             f"a thin volume starts with {format_size(space.total_bytes)}: {error.message}",
             hint=error.hint,
         ) from error
+
+
+def place_widest(
+    context: PlanningContext, size_bytes: int, policy: PlacementPolicy, *, thin: bool
+) -> tuple[Placed, int]:
+    """Like `place_new`, but a volume with parity gets fewer legs if some hosts lack the space."""
+    try:
+        return place_new(context, size_bytes, policy, thin=thin)
+    except NoSpaceError:
+        for narrower in policy.narrower():
+            with suppress(NoSpaceError):
+                return place_new(context, size_bytes, narrower, thin=thin)
+        raise
 
 
 def check_thin_size(size_bytes: int, policy: PlacementPolicy) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
-from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
+from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
@@ -131,7 +131,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
         Releases that support layout mirror also support layout changes.
         """
         changing = any(segment.layout or segment.change for segment in volume.segments)
-        if volume.journals and (self.lacks_raid456 or not self.knows_parity):
+        if uses_parity(volume) and (self.lacks_raid456 or not self.knows_parity):
             return False
         if volume.pool is not None and not self.knows_pools:
             return False

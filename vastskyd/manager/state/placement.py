@@ -189,6 +189,11 @@ class PlacementPolicy(msgspec.Struct, frozen=True):
     def described(self) -> str:
         return describe_legs(self.copies, self.parity_legs)
 
+    def narrower(self) -> Iterator["PlacementPolicy"]:
+        """Yields the policies with the same parity and fewer legs, widest first."""
+        for legs in range(self.copies - 1, 2 * self.parity_legs, -1) if self.parity_legs else ():
+            yield msgspec.structs.replace(self, copies=legs)
+
     def leg_bytes(self, data_bytes: int) -> int:
         """Returns the length of the extents of a segment with this much data."""
         return extent_length(data_bytes, with_array=self.with_array, data_legs=self.data_legs)

@@ -33,7 +33,7 @@ def no_space_error(
     largest = format_largest_size(largest_bytes)
     fits = f": the largest that fits now is {largest};" if largest_bytes else ", nor for less:"
     less = f"ask for {largest} or less" if largest_bytes else "delete volumes"
-    less += fewer_legs_hint(policy, policy.copies - 1)
+    less += "" if policy.parity_legs else fewer_legs_hint(policy, 0)
     if size_bytes > policy.size_max_bytes:
         return _too_large(size_bytes, largest_bytes, less, policy)
     size_bytes = align_up(size_bytes)
@@ -48,6 +48,10 @@ def no_space_error(
             return _too_few(there, by_domain, policy)
         reason = _shortage(size_bytes, there, by_domain, policy)
     size = format_above(size_bytes, largest_bytes)
+    # Fewer legs need more space in total, so they help only if it is unevenly spread.
+    fitting = (each for each in policy.narrower() if find_places(size_bytes, spaces, each))
+    if narrower := next(fitting, None):
+        less += fewer_legs_hint(policy, narrower.copies)
     return NoSpaceError(
         f"not enough space for {size} in {policy.described}{fits} {reason}",
         hint=f"enrol more disks {_CANDIDATES}, or {less}",

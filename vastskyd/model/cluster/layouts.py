@@ -75,6 +75,11 @@ SINGLE_COPY: Final = Layout.LINEAR
 """The layout of every volume with one copy."""
 
 
+def uses_parity(volume: Volume) -> bool:
+    """Returns whether some of the volume's segments have parity, or are to get it."""
+    return bool(volume.journals or LAYOUTS[volume.layout].parity_legs)
+
+
 def leg_length(volume: Volume, segment: Segment) -> int:
     """Returns the length of the extents of the segment's current legs."""
     traits = LAYOUTS[volume.layout_of(segment)]
