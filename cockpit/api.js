@@ -228,8 +228,8 @@ export async function events() {
     return eventLog;
 }
 
-export async function placement(size_bytes, copies) {
-    const [reply] = await call(ROOT, "ExplainPlacement", "t", [size_bytes], { copies });
+export async function placement(size_bytes, layoutOptions) {
+    const [reply] = await call(ROOT, "ExplainPlacement", "t", [size_bytes], layoutOptions);
     return reply;
 }
 

@@ -7,8 +7,9 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { exactDuration, format, number, size, timestamp } from "./format.js";
 import { dryRun, execute } from "./jobs.js";
+import { copiesField } from "./layouts.js";
 import { INTERVALS, intervalLabel } from "./snapshot_dialogs.js";
-import { NAME, copiesField, nameError } from "./volume_dialogs.js";
+import { NAME, nameError } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 

@@ -5,9 +5,10 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number } from "./format.js";
 import { affectsAll, dryRun, executeAll } from "./jobs.js";
+import { copiesField } from "./layouts.js";
 import { notifySuccess } from "./notifications.js";
 import * as snapshots from "./snapshot_dialogs.js";
-import { copiesField, defaultHead, headOptions, listHeads, scrubIntro, volumeRequest } from "./volume_dialogs.js";
+import { defaultHead, headOptions, listHeads, scrubIntro, volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
@@ -53,7 +54,7 @@ export const BULK_ACTIONS = [
     },
     {
         text: _("Change copies"),
-        appliesTo: () => true,
+        appliesTo: volume => !volume.parity_legs,
         dialog: volumes => ({
             values: { copies: String(Math.max(...volumes.map(volume => volume.copies))) },
             fields: () => [copiesField()],
@@ -64,7 +65,7 @@ export const BULK_ACTIONS = [
         text: _("Scrub"),
         appliesTo: volume => volume.head && volume.copies > 1,
         dialog: volumes => ({
-            intro: scrubIntro,
+            intro: () => scrubIntro(volumes),
             request: (_values, volume) => volumeRequest(volume, "Scrub"),
             command: () => ["volume", "scrub", ...names(volumes)],
         }),

@@ -36,11 +36,11 @@ export function add() {
 
 export function rebuildNow(node) {
     openDialog({
-        title: format(_("Rebuild the copies of host $0"), node.id),
+        title: format(_("Rebuild the data of host $0"), node.id),
         button: _("Rebuild now"),
         intro: () => [
             h("p", null,
-                _("Skips the rebuild delay. The host's copies are rebuilt on other hosts, and its volumes fail over to their standby hosts.")),
+                _("Skips the rebuild delay. The host's data is rebuilt on other hosts, and its volumes fail over to their standby hosts.")),
             h("p", null, _("The host stays in the cluster, and is used again when it returns.")),
         ],
         request: () => ({ object: node.object, member: "Fail" }),
@@ -58,7 +58,7 @@ export function remove(node) {
         dangerous: true,
         values: { confirmation: "" },
         intro: () => h("p", null, isUnreachable
-            ? _("The host and its disks are removed permanently. Its copies are rebuilt on other hosts, and its volumes can be attached elsewhere.")
+            ? _("The host and its disks are removed permanently. Its data is rebuilt on other hosts, and its volumes can be attached elsewhere.")
             : _("The host leaves the cluster. Retire its disks and detach its volumes first.")),
         fields: () => [isUnreachable && { name: "confirmation", label: format(_("Type $0 to confirm"), node.id) }],
         valid: ({ confirmation }) => !isUnreachable || confirmation === node.id,
@@ -76,7 +76,7 @@ export function startMaintenance(node) {
         button: _("Start maintenance"),
         values: { seconds: "7200", empty: false, force: false },
         intro: () => h("p", null,
-            _("Its volumes move to their standby hosts, and its copies are not rebuilt while it is off. Wait for the job to finish before you shut it down.")),
+            _("Its volumes move to their standby hosts, and its data is not rebuilt while it is off. Wait for the job to finish before you shut it down.")),
         fields: () => [
             {
                 name: "seconds", label: _("Duration"), kind: "select",

@@ -19,12 +19,12 @@ const _ = cockpit.gettext;
 const isRebuildDue = ({ rebuild_start }) => rebuild_start > 0 && secondsUntil(rebuild_start) <= 0;
 const canRebuildNow = node => node.state === "unreachable" && !node.lost && !isRebuildDue(node);
 
-/** Says when the copies of an unreachable host are rebuilt. Takes a host or its problem. */
+/** Says when the data of an unreachable host is rebuilt. Takes a host or its problem. */
 export function rebuildNotice(subject) {
     if (!subject.rebuild_start)
         return null;
     if (isRebuildDue(subject))
-        return _("Its copies are rebuilt on other hosts as space permits.");
+        return _("Its data is rebuilt on other hosts as space permits.");
     return h("span", { title: timestamp(subject.rebuild_start) },
         format(_("The rebuild starts $0."), timeUntil(subject.rebuild_start)));
 }

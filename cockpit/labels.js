@@ -130,7 +130,7 @@ const JOBS = {
     detach: _("Detaching volume $0"),
     rebuild: _("Rebuilding volume $0"),
     scrub: _("Scrubbing volume $0"),
-    change: _("Changing the copies of volume $0"),
+    change: _("Changing the redundancy of volume $0"),
     grow: _("Growing volume $0"),
     snapshot: _("Snapshot of volume $0"),
     clone: _("Copying data to clone $0"),

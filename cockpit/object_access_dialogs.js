@@ -132,7 +132,7 @@ const VERSION_COLUMNS = [
     { title: _("Size"), numeric: true, cell: ({ version }) => size(version.size_bytes) },
     { title: _("Set"), cell: ({ place }) => place.set_id === 0 ? _("Index") : String(place.set_id) },
     { title: _("Host"), cell: ({ place }) => place.head && hostLink(place.head) },
-    { title: _("Copies"), cell: ({ place }) => commaList(place.hosts.map(hostLink)) },
+    { title: _("Stored on"), cell: ({ place }) => commaList(place.hosts.map(hostLink)) },
 ];
 
 export const locate = store => openDialog({

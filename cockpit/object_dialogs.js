@@ -6,8 +6,9 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, parseSize, repeatOption, splitList } from "./format.js";
 import { dryRun } from "./jobs.js";
+import { copiesField } from "./layouts.js";
 import { automaticHeadField } from "./share_dialogs.js";
-import { NAME, copiesField, listHeads, nameError, sizeArgument, sizeField, thinField } from "./volume_dialogs.js";
+import { NAME, listHeads, nameError, sizeArgument, sizeField, thinField } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 

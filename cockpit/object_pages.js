@@ -122,7 +122,7 @@ function setsCard(store) {
             cell: part => h("div", null, part.head && hostLink(part.head),
                 store.locations > 1 && part.id > 0 && h("div", { class: "note" }, format(_("Location $0"), part.rack))),
         },
-        { title: _("Copies"), numeric: true, cell: part => `${number(part.copies_in_sync)}/${number(part.copies)}` },
+        { title: _("Legs"), numeric: true, cell: part => `${number(part.copies_in_sync)}/${number(part.copies)}` },
         { title: _("Weight"), numeric: true, cell: part => part.id > 0 && number(part.weight) },
         { title: _("Files"), numeric: true, cell: measured("items", number) },
         {

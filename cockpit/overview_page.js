@@ -11,6 +11,7 @@ import * as hostDialogs from "./host_dialogs.js";
 import { rebuildNotice } from "./host_pages.js";
 import { jobsCard } from "./job_list.js";
 import { DISK_STATES, HEALTHS, HOST_STATES, severity } from "./labels.js";
+import { toleranceText } from "./layouts.js";
 import { suggestedAction } from "./suggestions.js";
 import * as volumeDialogs from "./volume_dialogs.js";
 
@@ -34,7 +35,7 @@ export function view({ status, jobs, events, candidates }) {
         healthBanner(status),
         gettingStarted(status, candidates),
         h("div", { class: "tiles", key: "tiles" },
-            countTile("volumes", _("Volumes"), status.volumes, status.volume_healths, HEALTHS),
+            countTile("volumes", _("Volumes"), status.volumes, status.volume_healths, HEALTHS, clusterTolerance(status)),
             countTile("hosts", _("Hosts"), status.nodes, status.node_states, HOST_STATES),
             countTile("disks", _("Disks"), status.disks, status.disk_states, DISK_STATES,
                 candidates > 0 && candidatesText(candidates)),
@@ -102,6 +103,9 @@ function countTile(page, title, total, counts, states, footnote) {
     return tile(title, link([page], {}, title), number(total), parts, icon, footnote);
 }
 
+const clusterTolerance = status => toleranceText(status) && [
+    toleranceText(status), status.volumes_single > 0 && [" ", _("Volumes with a single copy are not counted.")]];
+
 function capacityTile(status) {
     const parts = [
         [_("Allocated"), "busy", status.used_bytes],
@@ -112,7 +116,9 @@ function capacityTile(status) {
     const mayOverstate = status.is_legacy && status.nodes_online < status.nodes;
     return tile(_("Raw capacity"), _("Raw capacity"), size(status.capacity_bytes), parts,
         kind => h("span", { class: `swatch ${kind}` }),
-        mayOverstate && _("Free space includes unreachable hosts until the manager is upgraded."));
+        mayOverstate
+            ? _("Free space includes unreachable hosts until the manager is upgraded.")
+            : status.volume_bytes > 0 && format(_("The volumes have a usable size of $0."), size(status.volume_bytes)));
 }
 
 export function welcome() {

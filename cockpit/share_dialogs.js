@@ -6,8 +6,9 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, parseSize, repeatOption } from "./format.js";
 import { dryRun, execute } from "./jobs.js";
+import { DEFAULT_LAYOUT, layoutArguments, layoutFields, layoutOptions } from "./layouts.js";
 import {
-    NAME, copiesField, headOptions, listHeads, nameError, sizeArgument, sizeField, thinField, volumeRequest,
+    NAME, headOptions, listHeads, nameError, sizeArgument, sizeField, thinField, volumeRequest,
 } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
@@ -59,24 +60,24 @@ export async function create() {
     openDialog({
         title: _("Create a share"),
         button: _("Create"),
-        values: { name: "", size: "", address: "", nfs: "", smb: false, head: "", copies: "2", thin: false },
+        values: { name: "", size: "", address: "", nfs: "", smb: false, head: "", ...DEFAULT_LAYOUT, thin: false },
         intro: () => h("p", null, _("Creates a volume with an ext4 file system, and serves it over NFS, SMB or both.")),
         fields: values => [
             { name: "name", label: _("Name"), error: nameError(values.name) },
             sizeField(values.size),
             ...accessFields(values),
             automaticHeadField(heads),
-            copiesField(),
+            ...layoutFields(values, { isNew: true }),
             thinField(),
         ],
         valid: values => NAME.test(values.name) && parseSize(values.size) > 0 && isAccessValid(values),
-        request: ({ name, size, address, nfs, smb, head, copies, thin }) => ({
+        request: ({ name, size, address, nfs, smb, head, thin, ...layout }) => ({
             object: ROOT, member: "CreateShare", signature: "sts", values: [name, parseSize(size), address.trim()],
-            options: api.compact({ nfs: parseNfs(nfs), smb, head, copies: Number(copies), thin }),
+            options: api.compact({ nfs: parseNfs(nfs), smb, head, ...layoutOptions(layout), thin }),
         }),
-        command: ({ name, size, copies, thin, ...access }) => [
-            "share", "create", name || "NAME", sizeArgument(size), ...accessArguments(access),
-            ...(copies === "2" ? [] : ["--copies", copies]), ...(thin ? ["--thin"] : []),
+        command: ({ name, size, thin, ...others }) => [
+            "share", "create", name || "NAME", sizeArgument(size), ...accessArguments(others),
+            ...layoutArguments(others), ...(thin ? ["--thin"] : []),
         ],
         success: ({ name }) => format(_("Created share $0"), name),
         goTo: ({ name }) => ["shares", name],

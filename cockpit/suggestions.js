@@ -21,7 +21,7 @@ const ACTIONS = {
     "volume attach": [_("Attach volume $0"), api.volume, volumes.attach],
     "volume detach": [_("Detach volume $0"), api.volume, volumes.detach],
     "volume failover": [_("Fail over volume $0"), api.volume, volumes.failOver],
-    "volume set": [_("Change the copies of volume $0"), api.volume, volumes.setCopies],
+    "volume set": [_("Change the redundancy of volume $0"), api.volume, volumes.setRedundancy],
 };
 const COMMAND = /vastskyctl (\w+ \w+) ([^\s`]+)/;
 const PLACEHOLDERS = ["NAME", "NODE", "DISK"];

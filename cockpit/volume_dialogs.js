@@ -7,17 +7,15 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { exactSize, format, number, parseSize, repeatOption, size } from "./format.js";
 import { dryRun } from "./jobs.js";
+import {
+    DEFAULT_LAYOUT, countOptions, geometry, layoutArguments, layoutFields, layoutOptions, layoutValues, toleranceText,
+} from "./layouts.js";
 import { store } from "./store.js";
 
 const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
 
 export const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
-
-export const copiesField = help => ({
-    name: "copies", label: _("Copies"), kind: "select", help,
-    options: ["1", "2", "3", "4", "5"].map(each => [each, each]),
-});
 
 export const nameError = (text, pattern = NAME) => text && !pattern.test(text)
     ? _("Use letters, digits, dots, hyphens and underscores, and start with a letter or digit.")
@@ -42,18 +40,18 @@ export const volumeRequest = (volume, member, signature = "", values = [], optio
 
 export function create() {
     const valid = values => NAME.test(values.name) && parseSize(values.size) > 0;
-    const request = ({ name, size, copies, thin }) => ({
+    const request = ({ name, size, thin, ...layout }) => ({
         object: ROOT, member: "CreateVolume", signature: "st", values: [name, parseSize(size)],
-        options: api.compact({ copies: Number(copies), thin }),
+        options: api.compact({ ...layoutOptions(layout), thin }),
     });
     openDialog({
         title: _("Create a volume"),
         button: _("Create"),
-        values: { name: "", size: "", copies: "2", thin: false },
-        fields: ({ name, size }) => [
+        values: { name: "", size: "", ...DEFAULT_LAYOUT, thin: false },
+        fields: ({ name, size, ...layout }) => [
             { name: "name", label: _("Name"), error: nameError(name), help: _("The device will be /dev/vastsky/NAME.") },
             sizeField(size),
-            copiesField(_("A volume with one copy is lost if its disk fails.")),
+            ...layoutFields(layout, { isNew: true }),
             thinField(),
         ],
         valid,
@@ -64,9 +62,8 @@ export function create() {
                 await dryRun(request(values));
             return fits;
         },
-        command: ({ name, size, copies, thin }) => [
-            "volume", "create", name || "NAME", sizeArgument(size),
-            ...(copies === "2" ? [] : ["--copies", copies]), ...(thin ? ["--thin"] : []),
+        command: ({ name, size, thin, ...layout }) => [
+            "volume", "create", name || "NAME", sizeArgument(size), ...layoutArguments(layout), ...(thin ? ["--thin"] : []),
         ],
         success: ({ name }) => format(_("Created volume $0"), name),
         goTo: ({ name }) => ["volumes", name],
@@ -74,15 +71,20 @@ export function create() {
 }
 
 async function checkFit(values) {
-    const copies = Number(values.copies);
-    const { fits, reason, largest_bytes } = await api.placement(parseSize(values.size), copies);
-    const maximum = largest_bytes > 0 && format(
-        ngettext("The maximum with $0 copy is $1.", "The maximum with $0 copies is $1.", copies),
-        number(copies), size(largest_bytes));
+    const { layout, copies, legs } = layoutOptions(values);
+    const placement = await api.placement(parseSize(values.size), { layout, copies, legs });
+    const { fits, reason, largest_bytes, raw_bytes } = placement;
+    const maximum = largest_bytes > 0 && (layout
+        ? format(_("The maximum with $0 legs is $1."), geometry(placement), size(largest_bytes))
+        : format(ngettext("The maximum with $0 copy is $1.", "The maximum with $0 copies is $1.", copies),
+            number(copies), size(largest_bytes)));
     if (fits)
-        return h("p", null, icon("good"), " ", _("The volume fits."), " ", maximum);
+        return [
+            h("p", null, icon("good"), " ", _("The volume fits."), " ", maximum),
+            raw_bytes > 0 && h("p", null, format(_("It occupies $0 on the disks."), size(raw_bytes)), " ", toleranceText(placement)),
+        ];
     throw Object.assign(new ApiError("NoSpace", reason), {
-        summary: maximum || _("Use fewer copies, or add disks or hosts."),
+        summary: maximum || (layout ? _("Use fewer legs, or add disks or hosts.") : _("Use fewer copies, or add disks or hosts.")),
         fix: maximum && { label: _("Use the maximum"), values: { size: exactSize(largest_bytes) } },
     });
 }
@@ -111,7 +113,7 @@ export async function attach(volume) {
         fields: () => [
             { name: "head", label: _("Host"), kind: "select", options: headOptions(heads) },
             volume.health !== "redundant" && {
-                name: "force", label: _("Force, even if too few copies are reachable"), kind: "checkbox",
+                name: "force", label: _("Force, even if too few legs are reachable"), kind: "checkbox",
                 help: _("The most recent writes may be lost."),
             },
         ],
@@ -216,17 +218,24 @@ export function rename(volume) {
     });
 }
 
-export function setCopies(volume) {
+export function setRedundancy(volume) {
+    const before = layoutValues(volume);
+    // Empty if only the number of copies changes, which keeps the layout.
+    const layoutOf = values => values.layout || (before.layout && "raid1");
     openDialog({
-        title: format(_("Change the copies of volume $0"), volume.name),
+        title: format(_("Change the redundancy of volume $0"), volume.name),
         button: _("Change"),
-        values: { copies: String(volume.copies) },
+        values: before,
         intro: () => h("p", null, _("The volume stays online while data is copied in the background.")),
-        fields: () => [copiesField()],
-        valid: ({ copies }) => copies !== String(volume.copies),
-        request: ({ copies }) => volumeRequest(volume, "SetCopies", "x", [Number(copies)]),
-        command: ({ copies }) => ["volume", "set", volume.name, "--copies", copies],
-        success: () => format(_("Changed the copies of volume $0"), volume.name),
+        fields: values => layoutFields(values, { isNew: false }),
+        valid: values => ["layout", values.layout || "copies"].some(name => values[name] !== before[name]),
+        request: values => layoutOf(values)
+            ? volumeRequest(volume, "SetLayout", "s", [layoutOf(values)], countOptions(values))
+            : volumeRequest(volume, "SetCopies", "x", [Number(values.copies)]),
+        command: values => ["volume", "set", volume.name, ...(values.layout
+            ? layoutArguments(values)
+            : [...(before.layout ? ["--layout", "raid1"] : []), "--copies", values.copies])],
+        success: () => format(_("Changed the redundancy of volume $0"), volume.name),
     });
 }
 
@@ -249,16 +258,25 @@ export async function setStandby(volume) {
     });
 }
 
-export const scrubIntro = () => h("p", null,
-    _("A scrub compares all copies. It repairs a difference if a majority of three or more copies agrees, and reports it otherwise."));
+export const scrubIntro = volumes => [
+    volumes.some(volume => !volume.parity_legs) && h("p", null,
+        _("A scrub compares all copies. It repairs a difference if a majority of three or more copies agrees, and reports it otherwise.")),
+    volumes.some(volume => volume.parity_legs) && h("p", null,
+        _("A scrub reports parity that does not match the data. It cannot tell which leg is wrong.")),
+];
 
 export function scrub(volume) {
     openDialog({
         title: format(_("Scrub volume $0"), volume.name),
         button: _("Scrub"),
-        intro: scrubIntro,
-        request: () => volumeRequest(volume, "Scrub"),
-        command: () => ["volume", "scrub", volume.name],
+        values: { rewrite_parity: false },
+        intro: () => scrubIntro([volume]),
+        fields: () => [volume.parity_legs && {
+            name: "rewrite_parity", label: _("Rewrite parity that does not match"), kind: "checkbox",
+            help: _("Verify the data first: the parity then matches it even if it is wrong."),
+        }],
+        request: values => volumeRequest(volume, "Scrub", "", [], values),
+        command: ({ rewrite_parity }) => ["volume", "scrub", volume.name, ...(rewrite_parity ? ["--rewrite-parity"] : [])],
         success: () => format(_("Scrubbed volume $0"), volume.name),
     });
 }

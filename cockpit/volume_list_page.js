@@ -7,6 +7,7 @@ import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, size } from "./format.js";
 import { attachmentState, volumeHealth } from "./labels.js";
+import { redundancyText } from "./layouts.js";
 import { table } from "./table.js";
 import * as dialogs from "./volume_dialogs.js";
 
@@ -30,7 +31,7 @@ export const VOLUME_COLUMNS = [
     },
     { title: _("Health"), sort: "health", cell: volume => badge(volumeHealth(volume)) },
     { title: _("Size"), sort: "size", numeric: true, cell: volume => size(volume.size_bytes) },
-    { title: _("Copies"), sort: "copies", numeric: true, cell: volume => number(volume.copies) },
+    { title: _("Redundancy"), sort: "copies", cell: redundancyText },
     { title: _("Attached to"), sort: "head", cell: attachedTo },
     { title: _("Created"), sort: "created", cell: volume => volume.created > 0 && time(volume.created) },
 ];

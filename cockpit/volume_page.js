@@ -1,4 +1,4 @@
-// The page of one volume: state, space, performance, copies, snapshots, backups and services.
+// The page of one volume: state, space, performance, legs, snapshots, backups and services.
 
 import * as api from "./api.js";
 import { backupsCard } from "./backup_pages.js";
@@ -14,6 +14,7 @@ import { performanceCard } from "./io_graphs.js";
 import * as iscsiDialogs from "./iscsi_dialogs.js";
 import { jobsCard } from "./job_list.js";
 import { legState, volumeHealth } from "./labels.js";
+import { redundancyText, toleranceText } from "./layouts.js";
 import { serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
 import * as snapshotDialogs from "./snapshot_dialogs.js";
 import { startSampling, statisticsOf, stopSampling } from "./statistics.js";
@@ -23,7 +24,6 @@ import * as dialogs from "./volume_dialogs.js";
 import { attachedTo } from "./volume_list_page.js";
 
 const _ = cockpit.gettext;
-const ngettext = cockpit.ngettext;
 
 export async function load(_options, name) {
     const [volume, jobs] = await Promise.all([api.volume(name), api.runningJobs()]);
@@ -41,7 +41,7 @@ export function view({ volume, jobs, events }) {
         summaryCard(volume),
         jobsCard(jobs),
         volume.device && performanceCard(volume),
-        copiesCard(volume),
+        legsCard(volume),
         snapshotsCard(volume),
         volume.backups && backupsCard(volume),
         !dialogs.isMounted(volume) && iscsiCard(volume),
@@ -58,6 +58,7 @@ function summaryCard(volume) {
             banner(isHealthy ? "plain" : kind, health, volume.message && h("p", null, message(volume.message))),
         properties(
             [_("Health"), badge([health, kind])],
+            [_("Fault tolerance"), toleranceText(volume)],
             [_("Attached to"), attachedTo(volume) || _("Not attached")],
             [_("Device"), volume.device && h("code", null, volume.device)],
             [_("Standby hosts"), volume.standby.length ? commaList(volume.standby.map(hostLink)) : _("None (no automatic failover)")],
@@ -71,13 +72,15 @@ function summaryCard(volume) {
 function spaceProperties(volume) {
     const { data_bytes, snapshot_bytes } = statisticsOf(volume).sample ?? {};
     const allocated = volume.segments.reduce((sum, segment) => sum + segment.length_bytes, 0);
-    const raw = volume.segments.reduce((sum, segment) => sum + segment.length_bytes * segment.legs.length, 0);
+    // Older managers do not report the raw size.
+    const raw = volume.raw_bytes ||
+        volume.segments.reduce((sum, segment) => sum + segment.length_bytes * segment.legs.length, 0);
     const hasReserve = volume.thin || volume.snapshots.length > 0 || volume.space_bytes > 0;
     const measured = bytes => bytes !== undefined ? size(bytes) : note(volume.device ? _("Unknown") : _("Unknown while detached"));
     const below = text => h("div", { class: "note" }, text);
     return [
         [_("Size"), size(volume.size_bytes), volume.thin && below(_("Thin provisioned"))],
-        [_("Allocated"), allocated > 0 && format(_("$0 per copy, $1 raw"), size(allocated), size(raw)),
+        [_("Allocated"), allocated > 0 && format(_("$0 usable, $1 raw"), size(allocated), size(raw)),
             hasReserve && below(_("Includes a reserve for new writes"))],
         [_("Used by data"), volume.thin && measured(data_bytes)],
         [_("Used by snapshots"), volume.snapshots.length > 0 && measured(snapshot_bytes)],
@@ -112,9 +115,9 @@ const LEG_ORDER = ["in-sync", "joining", "behind", "rebuilding", "failed"];
 const legRank = leg => LEG_ORDER.indexOf(leg.state) + (leg.reachable ? 0 : LEG_ORDER.length);
 
 /** Merges the legs on each disk, since a large volume has many segments. The worst state wins. */
-function legsByDisk(volume) {
+function legsByDisk(segments) {
     const disks = new Map();
-    for (const segment of volume.segments) {
+    for (const segment of segments) {
         for (const leg of segment.legs) {
             const name = `${leg.node}:${leg.disk_path}`;
             const disk = disks.get(name) ?? { ...leg, name, done_bytes: 0, total_bytes: 0, length_bytes: 0 };
@@ -122,14 +125,14 @@ function legsByDisk(volume) {
                 Object.assign(disk, { state: leg.state, reachable: leg.reachable });
             disk.done_bytes += leg.done_bytes;
             disk.total_bytes += leg.total_bytes;
-            disk.length_bytes += segment.length_bytes;
+            disk.length_bytes += segment.length_bytes / (segment.data_legs || 1);
             disks.set(name, disk);
         }
     }
     return [...disks.values()];
 }
 
-const COPY_COLUMNS = [
+const LEG_COLUMNS = [
     { title: _("Host"), sortBy: leg => leg.node, cell: leg => leg.node ? hostLink(leg.node) : _("Removed") },
     { title: _("Disk"), sortBy: leg => leg.disk_path, cell: leg => leg.node && link(["disks", leg.name], {}, leg.disk_path) },
     {
@@ -141,16 +144,18 @@ const COPY_COLUMNS = [
     { title: _("Allocated"), numeric: true, sortBy: leg => leg.length_bytes, cell: leg => size(leg.length_bytes) },
 ];
 
-function copiesCard(volume) {
-    const rows = legsByDisk(volume);
+function legsCard(volume) {
+    const legsTable = (label, segments) =>
+        sortedTable({ label, columns: LEG_COLUMNS, rows: legsByDisk(segments), key: leg => leg.name });
     const buttons = [
-        button(_("Change copies"), () => dialogs.setCopies(volume)),
+        button(_("Change redundancy"), () => dialogs.setRedundancy(volume)),
         volume.copies > 1 &&
             button(_("Scrub"), () => dialogs.scrub(volume), { blocker: !volume.head && _("Attach the volume first") }),
     ];
-    return card(format(ngettext("$0 copy", "$0 copies", volume.copies), number(volume.copies)),
-        { key: "copies", actions: buttons },
-        rows.length > 0 && sortedTable({ label: _("Copies"), columns: COPY_COLUMNS, rows, key: leg => leg.name }));
+    return card(redundancyText(volume), { key: "legs", actions: buttons },
+        volume.auto_legs && h("p", { class: "note" }, _("A leg is added when a storage host is added.")),
+        volume.segments.length > 0 && legsTable(_("Legs"), volume.segments),
+        volume.journals?.length > 0 && [h("h3", null, _("Write journals")), legsTable(_("Write journals"), volume.journals)]);
 }
 
 function snapshotsCard(volume) {

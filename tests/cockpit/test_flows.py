@@ -183,7 +183,7 @@ def test_grow_standby_copies_rename_scrub_and_clone(host: SimulatedHost, show: S
     page.shows("In this order: host3, host2", "--standby host3 --standby host2")
     page.click("Save")
     page.shows("Saved the standby hosts of volume web")
-    page.click("Change copies")
+    page.click("Change redundancy")
     page.field("Copies").type("3")
     page.shows("vastskyctl volume set web --copies 3")
     page.click("Change")
