@@ -380,7 +380,7 @@ def test_status_text_output(run: Run) -> None:
     assert "Health     degraded\n" in output
     assert "Nodes      2 of 3 online\n" in output
     assert "\nProblems:\n  volume data has lost a leg on store2\n" in output
-    assert "\nNotes:\n  the copies of data share hosts, and are being moved apart\n" in output
+    assert "\nNotes:\n  the legs of data share hosts, and are being moved apart\n" in output
     assert "Copies     on different disks\n" in output
     assert "m1: manager, storage, head; connected to the manager" in output
     assert "\x1b" not in output

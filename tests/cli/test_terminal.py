@@ -498,7 +498,7 @@ ZSH = """
         ("volume create data 1G --st", "data 1G --standby"),
         ("disk show m", "disk show m1:/dev/sdb"),
         ("disk show m1:", "disk show m1:/dev/sdb"),
-        ("volume ", "Verify that the copies of"),
+        ("volume ", "Verify the copies or the"),
     ],
 )
 def test_completion_in_zsh(program: Path, line: str, wanted: str) -> None:

@@ -57,12 +57,12 @@ def test_screen_layout() -> None:
     said = re.sub(r"\d{4}-\d\d-\d\d \d\d:", "2023-11-14 22:", drawn(now, rates))  # any time zone
     assert said == (
         """\
-demo  degraded  volumes 1/2 with all copies  nodes 2/3  disks 2/2  3.0 GiB of 8.0 EiB free
+demo  degraded  volumes 1/2 healthy  nodes 2/3  disks 2/2  3.0 GiB of 8.0 EiB free
   volume data has lost a leg on store2
 
-VOLUME  HEALTH    SIZE     HEAD  STATE     MESSAGE
-empty   unknown   1.0 GiB        creating
-data    degraded  4.0 GiB  m1    attached  rebuilding
+VOLUME  HEALTH    SIZE     RAW  LAYOUT  MAY FAIL  HEAD  STATE     MESSAGE
+empty   unknown   1.0 GiB       linear                  creating
+data    degraded  4.0 GiB       raid1             m1    attached  rebuilding
 
 JOB           DONE                        LEFT   RATE         MESSAGE
 rebuild data  3 %   ╸┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄  8 min  204.7 MiB/s  segment 3: [red]x

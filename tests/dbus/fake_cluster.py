@@ -41,7 +41,7 @@ STATUS = views.ClusterStatus(
     health="degraded", problems=("volume data has lost a leg on store2",),
     nodes=3, nodes_online=2, disks=2, disks_online=2, volumes=2, volumes_redundant=1,
     capacity_bytes=2**63, free_bytes=3 * GIB, jobs_running=1, copies_apart=FailureDomain.DISK,
-    notes=("the copies of data share hosts, and are being moved apart",),
+    notes=("the legs of data share hosts, and are being moved apart",),
 )  # fmt: skip
 STATISTICS = VolumeStatistics(
     head=NodeId("h1"), epoch=3, clock_s=100.0, reads=10, read_bytes=40960, read_s=0.02, writes=5,

@@ -81,7 +81,7 @@ def test_rebuild_starts_at_the_announced_time() -> None:
         start_s = (await node(cluster, lost)).rebuild_start_s
         (problem,) = (await cluster.status()).worst_problems
         assert problem.rebuild_start_s == start_s
-        assert "its copies will be rebuilt elsewhere in" in problem.message
+        assert "its legs will be rebuilt elsewhere in" in problem.message
         await cluster.until("rebuilt", 2 * REBUILD_DELAY_S, cluster.redundant)
         events = (await cluster.ask(requests.ListEvents())).events
         first = next(event for event in events if event.kind == "leg-replaced")

@@ -24,7 +24,7 @@ from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
 from vastskyd.simulator.kernel.disks import FAILING, DiskBlock, FakeMedia
 
 ME = "n1"
-ALL = "the copies of all volumes are on one host, n1: they are lost with it"
+ALL = "the legs of all volumes are on one host, n1: they are lost with it"
 DISK_BYTES = 128 * MIB
 
 
@@ -229,7 +229,7 @@ def test_two_copies_may_share_a_drive_as_files_but_not_as_partitions() -> None:
         for segment in cluster.state_of("v").segments:
             disks = [d for leg in segment.legs if (d := state.disk_of(leg.extent)) is not None]
             assert sorted(disk.drive for disk in disks) == ["/dev/a", "/dev/b", "/dev/b"]
-        said = "copies of v are in files on one drive: they are lost with it"
+        said = "legs of v are in files on one drive: they are lost with it"
         assert said in await notes(cluster)
         shown = await cluster.ask(requests.ListDisks(disk=f"{ME}:/dev/disk/by-id/n1-f1"))
         assert shown.disks[0].message == "file /srv/1.img"
@@ -296,7 +296,7 @@ def test_adding_hosts_separates_the_copies_so_that_one_may_fail(copies: int) -> 
 
 
 async def _moving_is_said(cluster: SimCluster) -> bool:
-    return "the copies of v share hosts, and are being moved apart" in await notes(cluster)
+    return "the legs of v share hosts, and are being moved apart" in await notes(cluster)
 
 
 def test_the_first_host_may_lose_power_with_its_volume_in_use_on_another() -> None:
@@ -336,7 +336,7 @@ def test_a_detached_volume_moves_apart_once_it_is_attached() -> None:
             await cluster.checker.write(ME, "v", number)
         await cluster.detach()
         await grow(cluster, "n2", "n3")
-        said = "the copies of v share hosts; they are moved apart once it is attached"
+        said = "the legs of v share hosts; they are moved apart once it is attached"
         assert said in await notes(cluster)
         await asyncio.sleep(30)
         assert not are_apart(cluster)
@@ -353,7 +353,7 @@ def test_lack_of_space_on_other_hosts_is_reported() -> None:
         await attached(cluster, size_bytes=64 * MIB)
         await cluster.join("n2", Role.STORAGE, disks=1, disk_bytes=64 * MIB)
         said = (
-            "the copies of v share hosts, and no other host has space for them: enrol disks there"
+            "the legs of v share hosts, and no other host has space for them: enrol disks there"
         )
         await cluster.until("it is said", 30, lambda: _notes_say(cluster, said))
         await at_the_end(cluster)

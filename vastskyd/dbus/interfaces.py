@@ -207,7 +207,7 @@ NODE = Interface(
         ),
         Method(
             "Maintain", requests.MaintainNode,
-            "Puts the node into maintenance: its volumes move to standby heads, and its copies are"
+            "Puts the node into maintenance: its volumes move to standby heads, and its legs are"
             " not rebuilt elsewhere. The job completes when it is safe to shut the node down."
             " Refused if it holds the only copy of a volume, unless force is set.",
             Action.MANAGE_NODES, target=("node",),
@@ -221,7 +221,7 @@ NODE = Interface(
         Method(
             "Fail", requests.FailNode,
             "Declares an unreachable node lost. Its volumes fail over to standby heads and its"
-            " copies are rebuilt immediately. Refused if the node is reachable.",
+            " legs are rebuilt immediately. Refused if the node is reachable.",
             Action.MANAGE_NODES, target=("node",),
             raises=(ConflictError, NotFoundError),
         ),

@@ -67,7 +67,7 @@ def _has_data_in(volume: views.VolumeView, disk: views.DiskView, blocks: set[int
     for segment in volume.segments:
         for leg in segment.legs:
             if (leg.node, leg.disk_path) == (disk.node, disk.path):
-                end_bytes = leg.offset_bytes + segment.length_bytes
+                end_bytes = leg.offset_bytes + segment.length_bytes // (segment.data_legs or 1)
                 covered = range(leg.offset_bytes // GIB, -(-end_bytes // GIB))
                 if any(block in covered for block in blocks):
                     return True

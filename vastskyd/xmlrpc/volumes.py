@@ -123,19 +123,25 @@ def _listed(number: int, volume: views.VolumeView, heads: Mapping[Any, int]) -> 
         "hsvrid": heads.get(volume.head, 0),
         "lvolid": number,
         "lvolname": volume.name,
-        "redundancy": volume.copies,
+        "redundancy": _redundancy(volume),
         "capacity": gib_up(volume.size_bytes),
         "associated_to": [],
         "associated_from": [],
-        "fault": any(_lacks_copies(volume, segment) for segment in volume.segments),
+        "fault": any(_lacks_legs(volume, each) for each in (*volume.segments, *volume.journals)),
         "bind_status": status,
         "bind_event": event,
         "ctime": _created(volume),
     }
 
 
-def _lacks_copies(volume: views.VolumeView, segment: views.SegmentView) -> bool:
-    return [_leg_status(leg) for leg in segment.legs].count(_IN_SYNC) < volume.copies
+def _redundancy(volume: views.VolumeView) -> int:
+    """Returns the number of copies; with parity, how many give the same protection."""
+    return volume.parity_legs + 1 if volume.parity_legs else volume.copies
+
+
+def _lacks_legs(volume: views.VolumeView, segment: views.SegmentView) -> bool:
+    wanted = segment.data_legs + segment.parity_legs or _redundancy(volume)
+    return [_leg_status(leg) for leg in segment.legs].count(_IN_SYNC) < wanted
 
 
 def _leg_status(leg: views.LegView) -> int:
@@ -166,9 +172,8 @@ async def show_volume(cluster: Cluster, arguments: Arguments) -> dict[str, Any]:
             "ssvrid": stores.get(leg.node, 0),
             "iscsi_path": ["", ""],
         }
-        part = _part(
-            extent_number(volume, segment, leg), _EXTENT, capacity[segment.index], (), spec
-        )
+        share = -(-capacity[segment.index] // (segment.data_legs or 1))
+        part = _part(extent_number(volume, segment, leg), _EXTENT, share, (), spec)
         return part | {"mirror_status": _leg_status(leg)}
 
     mirrors = [
@@ -185,7 +190,7 @@ async def show_volume(cluster: Cluster, arguments: Arguments) -> dict[str, Any]:
     origin = _part(_number(volume, "origin"), _SNAPSHOT_ORIGIN, whole, [linear])
     spec = {
         "lvolname": volume.name,
-        "redundancy": volume.copies,
+        "redundancy": _redundancy(volume),
         "assoc": [],
         "ctime": _created(volume),
     }

@@ -167,7 +167,7 @@ def remove(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> No
     """Remove nodes from the cluster.
 
     An online node must have no disks and no attached volumes. A node that has been unreachable for
-    30 s is removed together with them: its copies are rebuilt on other disks, and its volumes can
+    30 s is removed together with them: its legs are rebuilt on other disks, and its volumes can
     be attached elsewhere. A node that holds the only copy of a volume is refused.
 
     \b
@@ -206,7 +206,7 @@ def maintain(
     """Put a node into maintenance, and wait until it is safe to shut down.
 
     Idle volumes attached to the node move to their standby heads; volumes in use are reported.
-    During the maintenance window, the node's copies are not rebuilt elsewhere and nothing new is
+    During the maintenance window, the node's legs are not rebuilt elsewhere and nothing new is
     placed on it. When it returns, only the writes that it missed are resynchronized.
 
     \b
@@ -252,8 +252,8 @@ def resume(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> No
 def fail(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None:
     """Declare unreachable nodes lost, instead of waiting for them to return.
 
-    Their volumes fail over to standby heads, and their copies are rebuilt immediately. If such a
-    node returns, it is used again and its obsolete copies are wiped. A reachable node is refused.
+    Their volumes fail over to standby heads, and their legs are rebuilt immediately. If such a
+    node returns, it is used again and its obsolete legs are wiped. A reachable node is refused.
 
     \b
     Example:

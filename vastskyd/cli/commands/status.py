@@ -8,6 +8,7 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.options import json_option, option
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import paint, print_list, print_properties, say
+from vastskyd.cli.output.volume import may_fail
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import UnreachableError
@@ -65,10 +66,12 @@ def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
             ("Nodes", f"{view.nodes_online} of {view.nodes} online"),
             ("Disks", f"{view.disks_online} of {view.disks} online"),
             ("Volumes", _volumes(view)),
+            ("Tolerance", _tolerance(view)),
             (
                 "Capacity",
                 f"{format_size(view.capacity_bytes)}, {format_size(view.free_bytes)} free",
             ),
+            ("Allocated", _allocated(view)),
             ("Unusable", _unusable(view)),
             ("Data path", "encrypted (TLS)" if view.encryption == "tls" else "not encrypted"),
             ("Copies", f"on different {view.copies_apart}s"),
@@ -91,7 +94,18 @@ def _unusable(view: views.ClusterStatus) -> str:
 
 def _volumes(view: views.ClusterStatus) -> str:
     single = f"; {view.volumes_single} with a single copy" if view.volumes_single else ""
-    return f"{view.volumes_redundant} of {view.volumes} with all their copies{single}"
+    return f"{view.volumes_redundant} of {view.volumes} healthy{single}"
+
+
+def _tolerance(view: views.ClusterStatus) -> str:
+    others = " (not counting single copies)" if view.volumes_single else ""
+    return may_fail(view.tolerated_failures) + (others if view.tolerated_failures else "")
+
+
+def _allocated(view: views.ClusterStatus) -> str:
+    if not view.volume_bytes:
+        return ""
+    return f"{format_size(view.used_bytes)} raw, for {format_size(view.volume_bytes)} of volumes"
 
 
 def _show_local(view: views.LocalView) -> None:

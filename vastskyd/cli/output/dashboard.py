@@ -16,7 +16,7 @@ from rich.text import Text
 from vastskyd.cli.output.node import node_state
 from vastskyd.cli.output.table import Column, Row, lay_out
 from vastskyd.cli.output.text import cell, format_share, format_time, paint
-from vastskyd.cli.output.volume import health
+from vastskyd.cli.output.volume import health, layout_cell, may_fail_cell, raw_cell
 from vastskyd.cli.output.wrap import width
 from vastskyd.model.api import views
 from vastskyd.model.cluster.events import Event
@@ -158,7 +158,7 @@ def _summary(status: views.ClusterStatus, columns: int) -> str:
     nodes = f"nodes {status.nodes_online}/{status.nodes}"
     disks = f"disks {status.disks_online}/{status.disks}"
     named = (click.style(_text(status.name), bold=True), paint(status.health))
-    whole = (*named, f"{volumes} with all copies", nodes, disks, f"{free} of {capacity} free")
+    whole = (*named, f"{volumes} healthy", nodes, disks, f"{free} of {capacity} free")
     brief = (*named, volumes, nodes, disks, f"{free} free")
     variants = ("  ".join(each) for each in (whole, *(brief[:n] for n in range(6, 1, -1))))
     return next((each for each in variants if width(each) <= columns), "  ".join(named))
@@ -181,13 +181,15 @@ def _volumes(volumes: Iterable[views.VolumeView]) -> Section:
     rows = tuple(
         (
             _text(volume.name), health(volume), format_size(volume.size_bytes),
+            raw_cell(volume), layout_cell(volume), may_fail_cell(volume),
             _text(volume.head), paint(str(volume.attachment or volume.state)),
             _text(volume.message),
         )
         for volume in ordered
     )  # fmt: skip
     columns = (
-        Column("VOLUME"), Column("HEALTH"), Column("SIZE", spare=3), Column("HEAD", spare=1),
+        Column("VOLUME"), Column("HEALTH"), Column("SIZE", spare=3), Column("RAW", spare=6),
+        Column("LAYOUT", spare=5), Column("MAY FAIL", spare=4), Column("HEAD", spare=1),
         Column("STATE", spare=2), Column("MESSAGE", least=40),
     )  # fmt: skip
     unhealthy = sum(volume.health != "redundant" for volume in ordered)

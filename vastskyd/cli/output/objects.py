@@ -17,7 +17,7 @@ _STORE_COLUMNS = (
 )  # fmt: skip
 _PART_COLUMNS = (
     Column("SET"), Column("VOLUME", spare=3), Column("WEIGHT"), Column("HEAD"),
-    Column("STANDBY", spare=6), Column("LOCATION", spare=5), Column("COPIES"),
+    Column("STANDBY", spare=6), Column("LOCATION", spare=5), Column("LEGS"),
     Column("ITEMS", spare=2), Column("USED", spare=1), Column("SIZE", spare=4), Column("STATE"),
 )  # fmt: skip
 _KEY_COLUMNS = (
@@ -26,7 +26,7 @@ _KEY_COLUMNS = (
 )  # fmt: skip
 _VERSION_COLUMNS = (
     Column("VERSION", spare=1), Column("TIME"), Column("NAME", spare=2, least=12),
-    Column("SIZE", spare=3), Column("SET"), Column("HEAD"), Column("COPIES"),
+    Column("SIZE", spare=3), Column("SET"), Column("HEAD"), Column("HOSTS"),
 )  # fmt: skip
 
 

@@ -59,7 +59,9 @@ def may_fail(hosts: int | None) -> str:
     """Describes a number of tolerated failures; empty if it is unknown."""
     if hosts is None:
         return ""
-    return f"{hosts or 'no'} storage host{'s' if hosts > 1 else ''} may fail"
+    if not hosts:
+        return "the failure of one host may lose data"
+    return f"{hosts} host{'s' if hosts > 1 else ''} may fail without data loss"
 
 
 def _geometry(view: views.VolumeView | views.SegmentView) -> str:

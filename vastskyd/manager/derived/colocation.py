@@ -1,4 +1,4 @@
-"""Reports volumes whose copies share a host or drive, in clusters that allow this."""
+"""Reports volumes whose legs share a host or drive, in clusters that allow this."""
 
 from collections.abc import Sequence
 from enum import StrEnum
@@ -12,37 +12,35 @@ from vastskyd.model.ids import NodeId
 
 
 def colocation_notes(context: PlanningContext) -> tuple[str, ...]:
-    """Returns the notes for `status`; none if copies must be on different hosts."""
+    """Returns the notes for `status`; none if legs must be on different hosts."""
     if context.failure_domain is FailureDomain.HOST:
         return ()
-    # Volumes at rest have all copies on different hosts.
+    # Volumes at rest have all legs on different hosts.
     copied = [volume for volume in context.volumes_to_show() if LAYOUTS[volume.layout].redundant]
-    most = max(
-        (v.copies for v in context.records.volumes.values() if LAYOUTS[v.layout].redundant),
-        default=0,
-    )
+    shapes = context.records.indexes.shapes
+    most = max((legs for layout, legs in shapes if LAYOUTS[layout].redundant), default=0)
     together = [volume for volume in copied if _overlaps(context, volume)[0]]
     hosts = _storage_hosts(context)
     messages = [*_shared_hosts(context, together, hosts), *_shared_drives(context, copied)]
     if most and not together and len(hosts) >= most:
         messages.append(
-            "all copies are on different hosts; to enforce this: `vastskyctl cluster set "
+            "all legs are on different hosts; to enforce this: `vastskyctl cluster set "
             "--failure-domain host`"
         )
     return tuple(messages)
 
 
 def _overlaps(context: PlanningContext, volume: Volume) -> tuple[bool, bool]:
-    """Returns whether copies of the volume share a host, and whether they share a drive."""
+    """Returns whether legs of the volume share a host, and whether they share a drive."""
     overlaps = []
-    for segment in volume.segments:
+    for segment in volume.active_segments():
         locations = context.locations(leg.extent for leg in segment.legs)
         overlaps.append([count < len(locations) for count in separation(locations)])
     return any(host for host, _ in overlaps), any(drive for _, drive in overlaps)
 
 
 def _storage_hosts(context: PlanningContext) -> list[NodeId]:
-    """Returns the hosts whose disks can hold copies."""
+    """Returns the hosts whose disks can hold legs."""
     nodes = {disk.node for disk in context.records.disks.values() if disk.state in SERVING}
     return sorted(node for node in nodes if Role.STORAGE in context.records.nodes[node].roles)
 
@@ -54,11 +52,11 @@ def _shared_hosts(
         return []
     if len(hosts) <= 1:
         where = f"on one host, {hosts[0]}" if hosts else "on one host"
-        return [f"the copies of all volumes are {where}: they are lost with it"]
+        return [f"the legs of all volumes are {where}: they are lost with it"]
     spaces = context.free_spaces()
     outlooks = [(volume, _outlook(context, volume, spaces)) for volume in together]
     return [
-        f"the copies of {_names(volumes)} share hosts{outlook}"
+        f"the legs of {_names(volumes)} share hosts{outlook}"
         for outlook in Outlook
         if (volumes := [volume for volume, its in outlooks if its is outlook])
     ]
@@ -73,9 +71,9 @@ class Outlook(StrEnum):
 def _outlook(context: PlanningContext, volume: Volume, spaces: Sequence[FreeSpace]) -> Outlook:
     if not is_attached(volume) or volume.user_attachment() is None:
         return Outlook.IDLE
-    if any(len(segment.legs) > volume.copies for segment in volume.segments):
-        return Outlook.MOVING
-    for segment in volume.segments:
+    for segment in volume.active_segments():
+        if len(segment.legs) > volume.copies_of(segment) or (segment.parity and segment.change):
+            return Outlook.MOVING
         if not shares_hardware(context, volume, segment):
             continue
         if place_farther_apart(context, volume, segment, spaces) is not None:
@@ -84,11 +82,11 @@ def _outlook(context: PlanningContext, volume: Volume, spaces: Sequence[FreeSpac
 
 
 def _shared_drives(context: PlanningContext, copied: list[Volume]) -> list[str]:
-    """Returns a note for copies in files on one drive, which are allowed for trials."""
+    """Returns a note for legs in files on one drive, which are allowed for trials."""
     sharing = [volume for volume in copied if _overlaps(context, volume)[1]]
     if not sharing:
         return []
-    return [f"copies of {_names(sharing)} are in files on one drive: they are lost with it"]
+    return [f"legs of {_names(sharing)} are in files on one drive: they are lost with it"]
 
 
 def _names(volumes: list[Volume]) -> str:

@@ -2,16 +2,18 @@
 
 from collections import Counter
 from collections.abc import Iterable
+from itertools import islice
 
 from vastskyd.manager.state.clones import is_on_source, source_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Layout, Segment, Volume
+from vastskyd.model.cluster.records import Layout, Role, Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.reported_state import LegCondition
 
 _NOT_CURRENT = (LegCondition.OUT, LegCondition.HELD, LegCondition.RECOVERING)
+_NAMED_MAX = 5
 
 
 def planned_failures(layout: Layout, legs: int) -> int:
@@ -56,3 +58,37 @@ def _of_segment(context: PlanningContext, segment: Segment, stale: set[ExtentId]
 def needed_legs(segment: Segment) -> int:
     """Returns how many legs hold all of the segment's data."""
     return 1 if segment.parity is None else segment.parity.data_legs
+
+
+def cluster_tolerance(context: PlanningContext) -> int | None:
+    """Returns the number for the weakest volume with redundancy, or None if there is none."""
+    shapes = context.records.indexes.shapes
+    least = min((planned_failures(*shape) for shape in shapes if shape[1] > 1), default=None)
+    for volume in context.volumes_to_show():  # all others are as planned
+        if least and volume.copies > 1:
+            least = min(least, tolerated_failures(context, volume))
+    return least
+
+
+def spare_host_notes(context: PlanningContext) -> tuple[str, ...]:
+    """Returns a note if volumes with parity have no host on which to rebuild a lost host's legs."""
+    records = context.records
+    shapes = [shape for shape in records.indexes.shapes if LAYOUTS[shape[0]].parity_legs]
+    if not shapes:
+        return ()
+    hosts = sum(
+        Role.STORAGE in records.nodes[node].roles and not disks.isdisjoint(records.indexes.online)
+        for node, disks in records.indexes.disks_of.items()
+        if disks
+    )
+    wide = {shape for shape in shapes if shape[1] >= hosts}
+    count = sum(records.indexes.shapes[shape] for shape in wide)
+    if not count:
+        return ()
+    found = (each.name for each in records.volumes.values() if (each.layout, each.copies) in wide)
+    names = ", ".join(sorted(islice(found, min(count, _NAMED_MAX))))
+    more = f" and {count - _NAMED_MAX} more" if count > _NAMED_MAX else ""
+    return (
+        f"no spare host for volume{'s' * (count > 1)} {names}{more}: the legs of a lost host cannot"
+        " be rebuilt until it returns or is replaced; to avoid that, use fewer legs than hosts",
+    )

@@ -3,7 +3,7 @@
 Neither is stored. Each job kind has one function in _PROGRESS, and every running job has a message.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -71,6 +71,12 @@ def _extents_of(segments: Iterable[Segment]) -> list[ExtentId]:
     return [leg.extent for segment in segments for leg in segment.legs]
 
 
+def _new_extents(volume: Volume, segments: Sequence[Segment]) -> list[ExtentId]:
+    """Returns the extents of the segments and of their journals."""
+    journals = [volume.segment(each.parity.journal) for each in segments if each.parity]
+    return _extents_of((*segments, *journals))
+
+
 def _hosts(context: PlanningContext, extents: Iterable[ExtentId]) -> str:
     return ", ".join(sorted({node for each in extents if (node := context.node_of(each))}))
 
@@ -94,7 +100,7 @@ def _head_obstacle(context: PlanningContext, volume: Volume) -> str:
     """Returns why no head can work on the volume now; empty if its head can."""
     attachment = volume.attachment
     if attachment is None:
-        in_sync = (extent for segment in volume.segments for extent in segment.in_sync())
+        in_sync = (extent for segment in volume.active_segments() for extent in segment.in_sync())
         return waiting_for_disks(context, in_sync) or (
             f"waiting for a head that can assemble the detached volume {volume.name}"
         )
@@ -120,7 +126,7 @@ def _head_obstacle(context: PlanningContext, volume: Volume) -> str:
 def _fencing(context: PlanningContext, volume: Volume, epoch: int) -> str:
     unfenced = [
         extent
-        for segment in volume.segments
+        for segment in volume.active_segments()
         for extent in set(recovery_set(segment)).difference(fenced_legs(context, segment, epoch))
     ]
     return waiting_for_disks(context, unfenced) or (
@@ -159,13 +165,13 @@ def _rebuild_limit(context: PlanningContext) -> str:
 
 
 def _create(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    return _preparation(context, _extents_of(volume.segments))
+    return _preparation(context, _new_extents(volume, volume.segments))
 
 
 def _grow(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     if not is_growing(volume):
         return job.total_bytes, _waiting_for_head(context, volume, "extend the device")
-    done_bytes, message = _preparation(context, _extents_of(volume.growing))
+    done_bytes, message = _preparation(context, _new_extents(volume, volume.growing))
     return done_bytes, message or _waiting_for_head(context, volume, "create the thin pool")
 
 
@@ -214,7 +220,7 @@ def _drain(context: PlanningContext, job: Job, volume: Volume) -> Progress:
 
 
 def _snapshot(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    preparing = _preparation(context, _extents_of(volume.growing))[1]
+    preparing = _preparation(context, _new_extents(volume, volume.growing))[1]
     report = pool_report(context, volume)
     obstacle = "" if report is None else snapshot_obstacle(report, volume.size_bytes)
     if preparing and (obstacle or not has_metadata(volume)):
@@ -238,9 +244,9 @@ def _change(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     source = source_of(context, volume)
     if source is not None and (obstacle := _head_obstacle(context, source)):
         return done_bytes, obstacle
-    legs = [leg for each in volume.segments for leg in each.all_legs()]
+    legs = [leg for each in volume.active_segments() for leg in each.all_legs()]
     if filling := [leg.extent for leg in legs if leg.state is LegState.REBUILDING]:
-        return done_bytes, _copying(context, volume, filling)
+        return done_bytes, _position(volume) + _copying(context, volume, filling)
     if any(each.layout and not each.change for each in volume.segments):
         return done_bytes, _head_obstacle(context, volume) or f"queued: {_rebuild_limit(context)}"
     extents = [leg.extent for leg in legs] + _extents_of(volume.growing)
@@ -252,9 +258,16 @@ def _change(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     )
 
 
+def _position(volume: Volume) -> str:
+    """Says how far a layout change is, as in "segment 3 of 48: "."""
+    total, left = len(volume.segments), sum(each.layout is not None for each in volume.segments)
+    return f"segment {total - left + 1} of {total}: " if left and total > 1 else ""
+
+
 def _scrub(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     done_bytes, message = scrub_progress(context, job)
-    return done_bytes, _head_obstacle(context, volume) or message or "comparing the copies"
+    action = "checking the parity" if volume.journals else "comparing the copies"
+    return done_bytes, _head_obstacle(context, volume) or message or action
 
 
 def _enrol(context: PlanningContext, job: Job) -> Progress:
@@ -284,7 +297,7 @@ def _backup(context: PlanningContext, job: Job) -> Progress:
         return job.total_bytes, _waiting_for_head(context, volume, "detach the volume")
     if job.kind is JobKind.BACKUP:
         return _snapshot(context, job, volume)
-    preparing = _preparation(context, _extents_of(volume.segments))[1]
+    preparing = _preparation(context, _new_extents(volume, volume.segments))[1]
     return 0, preparing or _waiting_for_head(context, volume, "attach the volume")
 
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Generator, Sequence
 from typing import Final
 
 from vastskyd.manager.derived import service_metrics, store_metrics
+from vastskyd.manager.derived.fault_tolerance import planned_failures, tolerated_failures
 from vastskyd.manager.derived.health import (
     UNREACHABLE,
     Health,
@@ -67,7 +68,16 @@ VOLUME_HEALTH = Metric(
     "vastsky_volume_health", "The volume's health; always 1", (*_VOLUME, "health")
 )
 VOLUME_SIZE = Metric("vastsky_volume_size_bytes", "The volume's size", _VOLUME)
-VOLUME_COPIES = Metric("vastsky_volume_copies", "How many copies the volume should have", _VOLUME)
+VOLUME_COPIES = Metric(
+    "vastsky_volume_copies",
+    "How many copies the volume should have; with parity, how many give the same protection",
+    _VOLUME,
+)
+VOLUME_TOLERANCE = Metric(
+    "vastsky_volume_tolerated_failures",
+    "How many more storage hosts may fail without loss of data",
+    _VOLUME,
+)
 VOLUME_ATTACHED = Metric(
     "vastsky_volume_attached",
     "The node that the volume is attached to; always 1",
@@ -75,7 +85,7 @@ VOLUME_ATTACHED = Metric(
 )
 VOLUME_NO_SPACE = Metric(
     "vastsky_volume_lacks_rebuild_room",
-    "Whether a copy is missing that fits on no other disk",
+    "Whether a leg is missing that fits on no other disk",
     _VOLUME,
 )
 POOL_SIZE = Metric(
@@ -109,9 +119,9 @@ METRICS = (
     PASSES, PASS_TIME, COMMIT_TIME,
     CLUSTER, CAPACITY, USED, FREE, FREE_UNREACHABLE, FREE_UNSCHEDULABLE, CA_EXPIRY, NODE, NODE_UP,
     NODE_MAINTENANCE, NODE_EXPIRY, DISKS, DISK_STATE, DISK_SLOW,
-    VOLUMES, VOLUME_HEALTH, VOLUME_SIZE, VOLUME_COPIES, VOLUME_ATTACHED, VOLUME_NO_SPACE, POOL_SIZE,
-    POOL_USED, POOL_NO_SPACE, JOBS, JOB_DONE, JOB_SIZE, WAITING, *service_metrics.METRICS,
-    *store_metrics.METRICS,
+    VOLUMES, VOLUME_HEALTH, VOLUME_SIZE, VOLUME_COPIES, VOLUME_TOLERANCE, VOLUME_ATTACHED,
+    VOLUME_NO_SPACE, POOL_SIZE, POOL_USED, POOL_NO_SPACE, JOBS, JOB_DONE, JOB_SIZE, WAITING,
+    *service_metrics.METRICS, *store_metrics.METRICS,
 )  # fmt: skip
 
 # Redundant volumes are included because their thin pools may be nearly full.
@@ -217,13 +227,15 @@ def _volumes(look: Look) -> Steps:
     yield Family(VOLUMES, (((health.value,), number) for health, number in counts.items()))
     yield Family(VOLUME_HEALTH, (((*_ids(volume), health), 1) for volume, health in shown))
     yield Family(VOLUME_SIZE, ((_ids(volume), volume.size_bytes) for volume, _ in shown))
-    yield Family(VOLUME_COPIES, ((_ids(volume), volume.copies) for volume, _ in shown))
+    copies = ((_ids(each), planned_failures(each.layout, each.copies) + 1) for each, _ in shown)
+    yield Family(VOLUME_COPIES, copies)
     attached = (
         ((*_ids(volume), on.head), 1) for volume, _ in shown if (on := volume.user_attachment())
     )
     yield Family(VOLUME_ATTACHED, attached)
     yield from _pools(look(), [volume for volume, _ in shown])
     yield from _lacking_space(look, shown)
+    yield from _tolerances(look, [volume for volume, _ in shown])
 
 
 def _assessed(look: Look) -> Generator[None, bool | None, _Found]:
@@ -298,6 +310,16 @@ def _lacking_space(look: Look, shown: Sequence[tuple[Volume, Health]]) -> Steps:
         if (yield None):
             context = look()
     yield Family(VOLUME_NO_SPACE, ((_ids(volume), volume.id in lacking) for volume, _ in shown))
+
+
+def _tolerances(look: Look, volumes: Sequence[Volume]) -> Steps:
+    context, found = look(), []
+    for shown in volumes:
+        if (volume := context.records.volumes.get(shown.id)) is not None:
+            found.append((_ids(volume), tolerated_failures(context, volume)))
+        if (yield None):
+            context = look()
+    yield Family(VOLUME_TOLERANCE, found)
 
 
 # --- jobs --------------------------------------------------------------------------------

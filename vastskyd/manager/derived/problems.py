@@ -86,7 +86,7 @@ def as_sentence(problem: Problem) -> str:
 def worst_of(
     context: PlanningContext, healths: Healths, found: list[Problem]
 ) -> tuple[Problem, ...]:
-    """Returns the worst problems, at most WORST_MAX. A volume that only lacks the copies of one
+    """Returns the worst problems, at most WORST_MAX. A volume that only lacks the legs of one
     host or disk is counted there instead of being listed."""
     counts: dict[tuple[SubjectType, str], int] = {}
     explained = set()
@@ -109,7 +109,7 @@ def worst_of(
 
 
 def _only_cause(context: PlanningContext, volume: Volume) -> tuple[SubjectType, str] | None:
-    """Returns the unavailable host or disk that holds all of the volume's missing copies, provided
+    """Returns the unavailable host or disk that holds all of the volume's missing legs, provided
     that they can be rebuilt elsewhere."""
     causes: set[tuple[SubjectType, str]] = set()
     for segment in volume.active_segments():
@@ -163,8 +163,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
 
 
 def rebuild_start_s(context: PlanningContext, node: Node) -> float:
-    """Returns the wall-clock time at which the copies on an unreachable node are given up and
-    rebuilt elsewhere. Returns 0 if it has no copies, or if any host reaches it."""
+    """Returns the wall-clock time at which the legs on an unreachable node are given up and
+    rebuilt elsewhere. Returns 0 if it has no legs, or if any host reaches it."""
     status, indexes = context.node_status[node.id], context.records.indexes
     if status.online or status.reached_by is not None:
         return 0.0
@@ -188,7 +188,7 @@ def _describe_absence(
     if left_s <= 0:
         return message, f"if it is lost permanently: `vastskyctl node remove {node.id}`"
     if rebuild_start_s(context, node):
-        message += f"; its copies will be rebuilt elsewhere in {format_duration(left_s)}"
+        message += f"; its legs will be rebuilt elsewhere in {format_duration(left_s)}"
     return message, ""
 
 

@@ -10,6 +10,7 @@ from vastskyd.manager.derived.desired_state import (
     candidate_message,
     manager_disk_info,
 )
+from vastskyd.manager.derived.fault_tolerance import cluster_tolerance, spare_host_notes
 from vastskyd.manager.derived.health import (
     Health,
     Healths,
@@ -112,6 +113,8 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         node_states=_count_nodes(context),
         disk_states=disks,
         volume_healths=volumes,
+        volume_bytes=state.indexes.volume_bytes,
+        tolerated_failures=cluster_tolerance(context),
     )
 
 
@@ -152,6 +155,7 @@ def _notes(context: PlanningContext) -> tuple[str, ...]:
     return (
         *version_notes(context),
         *colocation_notes(context),
+        *spare_host_notes(context),
         *network_notes(context),
         *unreached_notes(context),
         *maintenance_notes(context),

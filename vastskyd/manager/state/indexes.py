@@ -1,12 +1,12 @@
 """Provides secondary indexes over the manager's records."""
 
 from bisect import bisect_left, insort
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import TypeVar
 
 from vastskyd.manager.state.layered_table import LayeredTable
-from vastskyd.model.cluster.records import Disk, DiskState, Extent, ExtentState, Volume
+from vastskyd.model.cluster.records import Disk, DiskState, Extent, ExtentState, Layout, Volume
 from vastskyd.model.id_numbers import number_of
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Record
@@ -25,7 +25,8 @@ class Indexes:
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
-    `single` counts the volumes with one copy, and `deletions` the deleted extents.
+    `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
+    the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
     """
 
     def __init__(self) -> None:
@@ -37,6 +38,8 @@ class Indexes:
         self.standby_for: dict[NodeId, frozenset[VolumeId]] = {}
         self.store_parts: dict[VolumeId, frozenset[VolumeId]] = {}
         self.single = 0
+        self.shapes: Counter[tuple[Layout, int]] = Counter()
+        self.volume_bytes = 0
         self.named: dict[str, VolumeId] = {}
         self.online: frozenset[DiskId] = frozenset()
         self.scheduled: frozenset[VolumeId] = frozenset()
@@ -72,6 +75,7 @@ class Indexes:
         for volume in volumes:
             if volume.copies == 1:
                 made.single += 1
+            made._count(volume, 1)
             for head in volume.standby:
                 standby_for[head].add(volume.id)
             if volume.schedule is not None or volume.backups:
@@ -105,6 +109,8 @@ class Indexes:
         made.standby_for = dict(self.standby_for)
         made.store_parts = self.store_parts
         made.single = self.single
+        made.shapes = self.shapes.copy()
+        made.volume_bytes = self.volume_bytes
         made.named = LayeredTable(self.named)
         made._names = self._names
         made._numbers = self._numbers
@@ -154,6 +160,16 @@ class Indexes:
                 self._follow_standby(old, new)
                 self._follow_store(old, new)
                 self.single += _is_single(new) - _is_single(old)
+                self._count(new, 1)
+                self._count(old, -1)
+
+    def _count(self, volume: Record | None, sign: int) -> None:
+        if isinstance(volume, Volume):
+            self.volume_bytes += sign * volume.size_bytes
+            shape = volume.layout, volume.copies
+            self.shapes[shape] += sign
+            if not self.shapes[shape]:
+                del self.shapes[shape]
 
     def _follow_state(self, old: Record | None, new: Record | None) -> None:
         for disk in (old, new):

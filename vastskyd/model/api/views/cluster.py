@@ -43,9 +43,9 @@ class Problem(Record):
     about: str = ""
     """The subject's display name."""
     volumes: int = 0
-    """How many volumes lack copies because of this problem alone. They are not listed."""
+    """How many volumes lack legs because of this problem alone. They are not listed."""
     rebuild_start_s: PointInTime = 0.0
-    """For an unreachable node: when its copies start, or started, to be rebuilt; else 0."""
+    """For an unreachable node: when its legs start, or started, to be rebuilt; else 0."""
 
 
 class NodeStates(Record):
@@ -86,13 +86,13 @@ class VolumeHealths(Record):
     """The number of volumes by health. Each volume is counted once."""
 
     redundant: int = 0
-    """Healthy, with two or more copies."""
+    """Healthy, with two or more copies or with parity."""
     single: int = 0
     """Healthy, and configured with a single copy."""
     rebuilding: int = 0
-    """A copy is being rebuilt."""
+    """A leg is being rebuilt."""
     degraded: int = 0
-    """A copy is missing, and is not being rebuilt."""
+    """A leg is missing, and is not being rebuilt."""
     stalled: int = 0
     """Writes are blocked."""
     unavailable: int = 0
@@ -117,6 +117,8 @@ class ClusterStatus(Record):
         "node_states": 2,
         "disk_states": 2,
         "volume_healths": 2,
+        "volume_bytes": 2,
+        "tolerated_failures": 2,
     }
 
     cluster: ClusterId
@@ -142,7 +144,7 @@ class ClusterStatus(Record):
     volumes: int
     """The number of volumes."""
     volumes_redundant: int
-    """The number of volumes with all copies in sync."""
+    """The number of volumes with all legs in sync."""
     capacity_bytes: int
     """The raw capacity of all disks, except failed and missing ones. It is the sum of `used_bytes`,
     `free_bytes`, `free_unreachable_bytes` and `free_unschedulable_bytes`."""
@@ -178,6 +180,11 @@ class ClusterStatus(Record):
     """The enrolled disks by state; none in the same cases."""
     volume_healths: VolumeHealths | None = None
     """The volumes by health; none in the same cases."""
+    volume_bytes: int = 0
+    """The sum of the volumes' usable sizes, including the unallocated part of thin volumes."""
+    tolerated_failures: int | None = None
+    """How many more storage hosts may fail before a volume loses data. Volumes with a single copy
+    are not counted; none if there are no others, or if the manager runs an older release."""
 
 
 class JobList(Record):

@@ -56,8 +56,8 @@ class NodeView(Record):
     lost: bool = False
     """Whether the node was reported as lost with `vastskyctl node fail`, and has not returned."""
     rebuild_start_s: PointInTime = 0.0
-    """When the copies on this unreachable node start, or started, to be rebuilt elsewhere; 0 if it
-    has no copies, or if any host reaches it."""
+    """When the legs on this unreachable node start, or started, to be rebuilt elsewhere; 0 if it
+    has no legs, or if any host reaches it."""
     capacity_bytes: int = 0
     """The raw capacity of its disks, except failed and missing ones."""
     used_bytes: int = 0

@@ -32,11 +32,11 @@ class StorePartView(Record):
     health: str
     """The health of the volume, as in VolumeView."""
     copies: int
-    """The number of copies that the volume should have."""
+    """The number of copies, or with parity of legs, that the volume should have."""
     copies_in_sync: int
-    """The number of copies that are in sync."""
+    """The number of those that are in sync."""
     hosts: tuple[NodeId, ...]
-    """The nodes that store the copies."""
+    """The nodes that store the legs."""
     head: str
     """The node that has the volume; empty if it is detached."""
     standby: tuple[NodeId, ...]
@@ -168,7 +168,7 @@ class ObjectPlace(Record):
     head: str
     """The node that has the volume."""
     hosts: tuple[NodeId, ...]
-    """The nodes that store the volume's copies."""
+    """The nodes that store the volume's legs."""
 
 
 class ObjectVersion(Record):
