@@ -90,6 +90,12 @@ LEGS = (
     views.LegView(node=NodeId("store2"), disk_path="/dev/sdb", state=LegState.REBUILDING,
                 condition="slow", reachable=False, done_bytes=GIB, total_bytes=4 * GIB),
 )  # fmt: skip
+
+
+def _legs(*nodes: str) -> tuple[views.LegView, ...]:
+    return tuple(msgspec.structs.replace(LEGS[0], node=NodeId(node)) for node in nodes)
+
+
 VOLUMES = (
     views.VolumeView(
         id=VolumeId("v1"), name="data", size_bytes=4 * GIB, copies=2, layout=Layout.RAID1,
@@ -107,6 +113,16 @@ VOLUMES = (
         state=VolumeState.CREATING, health="unknown", head="", standby=(), attachment=None,
         device="", message="", segments=(),
     ),
+)  # fmt: skip
+WITH_PARITY = msgspec.structs.replace(
+    VOLUMES[0], id=VolumeId("v3"), name="archive", size_bytes=6 * GIB, copies=3,
+    layout=Layout.RAID5, health="redundant", device="/dev/vastsky/archive", message="",
+    scrubbed=None, data_legs=2, parity_legs=1, raw_bytes=9 * GIB, tolerated_failures=1,
+    segments=(
+        views.SegmentView(index=0, length_bytes=6 * GIB, legs=_legs("m1", "s2", "s3"),
+                          data_legs=2, parity_legs=1, journal=5000),
+    ),
+    journals=(views.SegmentView(index=5000, length_bytes=GIB // 16, legs=_legs("m1", "s3")),),
 )  # fmt: skip
 SNAPSHOTS = (
     views.SnapshotView(name="monday", size_bytes=3 * GIB, made_s=1.7e9, automatic=False,

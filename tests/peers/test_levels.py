@@ -6,19 +6,23 @@ from typing import Any, ClassVar
 import msgspec
 import pytest
 
+from tests.dbus.fake_cluster import VOLUMES, WITH_PARITY
 from tests.samples import sample
 from tools.releases.history import RELEASES
 from tools.releases.samples.protocol import kinds
-from vastskyd.model.api.requests import CreateVolume, ExplainPlacement
-from vastskyd.model.api.views import JobList
+from vastskyd.model.api.requests import CreateVolume, ExplainPlacement, ScrubVolume, SetLayout
+from vastskyd.model.api.views import JobList, VolumeList
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import JobId
+from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, VolumeId
+from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord, ExtentRecordState
 from vastskyd.model.protocol.levels import LEVEL, OLDEST, adapt, adapt_request
-from vastskyd.model.protocol.peer_requests import ApplyDesiredState
+from vastskyd.model.protocol.peer_requests import ApplyDesiredState, DiskDescribed
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
+from vastskyd.model.state.reported_state import NodeReportedState
 
 RELEASED = {version: sample(version, "records") for version in RELEASES}
 
@@ -110,6 +114,61 @@ def test_layout_is_downgraded_for_an_older_peer() -> None:
     assert adapt(found, LEVEL).layout is Layout.MIRROR
     with pytest.raises(ConflictError, match="does not support 'mirror'"):
         adapt_request(found, OLDEST)
+
+
+@pytest.mark.parametrize("level", [OLDEST, 1])
+def test_older_peer_sees_parity_as_the_equivalent_mirror(level: int) -> None:
+    answer = VolumeList(volumes=(WITH_PARITY, VOLUMES[0]))
+    parity, mirror = msgspec.to_builtins(adapt(answer, level))["volumes"]
+    assert (parity["layout"], parity["copies"]) == ("raid1", 2)
+    assert parity["message"].startswith("its layout is raid5 with 2+1 legs; upgrade")
+    assert mirror["message"] == VOLUMES[0].message
+    assert adapt(answer, LEVEL) is answer
+
+
+def test_records_without_parity_are_not_converted_for_level_1_peers() -> None:
+    report = NodeReportedState(revision=1, boot_id="b", life="l", sequence=1, layouts=tuple(Layout))
+    assert adapt(report, 1) is report
+    assert adapt(VolumeList(volumes=VOLUMES), 1)["volumes"][0] is VOLUMES[0]
+    assert "layouts" not in adapt(report, OLDEST)
+
+
+@pytest.mark.parametrize("level", [OLDEST, 1])
+@pytest.mark.parametrize(
+    "asked",
+    [
+        CreateVolume(name="v", size_bytes=8, layout=Layout.RAID5),
+        ExplainPlacement(size_bytes=8, layout=Layout.RAID6),
+        SetLayout(volume="v", layout=Layout.RAID5, auto_legs=True),
+        ScrubVolume(volume="v", rewrite_parity=True),
+    ],
+    ids=lambda asked: type(asked).__name__,
+)
+def test_request_for_parity_is_not_sent_to_an_older_manager(asked: Record, level: int) -> None:
+    with pytest.raises(ConflictError, match="older vastskyd"):
+        adapt_request(asked, level)
+    assert adapt_request(asked, LEVEL) is asked
+
+
+@pytest.mark.parametrize("level", [OLDEST, 1])
+def test_older_manager_cannot_rebuild_parity_legs_as_a_mirror(level: int) -> None:
+    def described(**fields: Any) -> DiskDescribed:
+        extent = ExtentRecord(
+            id=ExtentId("e"), offset_bytes=0, length_bytes=1, volume=VolumeId("v"),
+            state=ExtentRecordState.READY, **fields,
+        )  # fmt: skip
+        disk = DiskDescription(
+            cluster=ClusterId("c"), cluster_name="c", disk=DiskId("d"), area_start_bytes=0,
+            area_end_bytes=1, extents=(extent,),
+        )  # fmt: skip
+        return DiskDescribed(description=disk)
+
+    plain = described(segment=0)
+    assert msgspec.convert(msgspec.to_builtins(adapt(plain, level)), DiskDescribed) == plain
+    parity = Parity(data_legs=2, parity_legs=1, journal=5000)
+    for fields in ({"segment": 0, "layout": Layout.RAID5, "parity": parity}, {"segment": 5000}):
+        with pytest.raises(ConflictError, match="does not support 'parity'"):
+            adapt(described(**fields), level)
 
 
 def test_job_kind_is_downgraded_for_an_older_peer() -> None:

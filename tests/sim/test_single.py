@@ -352,9 +352,7 @@ def test_lack_of_space_on_other_hosts_is_reported() -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, size_bytes=64 * MIB)
         await cluster.join("n2", Role.STORAGE, disks=1, disk_bytes=64 * MIB)
-        said = (
-            "the legs of v share hosts, and no other host has space for them: enrol disks there"
-        )
+        said = "the legs of v share hosts, and no other host has space for them: enrol disks there"
         await cluster.until("it is said", 30, lambda: _notes_say(cluster, said))
         await at_the_end(cluster)
 

@@ -6,7 +6,7 @@ from itertools import islice
 
 from vastskyd.manager.state.clones import is_on_source, source_of
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import leg_statuses, reachable
+from vastskyd.manager.state.leg_status import leg_statuses, reachable, required_segments
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Layout, Role, Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId
@@ -42,7 +42,7 @@ def tolerated_failures(context: PlanningContext, volume: Volume) -> int:
     stale = {extent for extent, status in statuses if status.condition in _NOT_CURRENT}
     found = [
         _of_segment(context, segment, stale)
-        for segment in volume.active_segments()
+        for segment in required_segments(volume)
         if not any(is_on_source(context, leg) for leg in segment.legs)
     ]
     if (source := source_of(context, volume)) is not None:
@@ -51,6 +51,8 @@ def tolerated_failures(context: PlanningContext, volume: Volume) -> int:
 
 
 def _of_segment(context: PlanningContext, segment: Segment, stale: set[ExtentId]) -> int:
+    if segment.journal_lost:  # its parity may be wrong
+        return 0
     current = (each for each in segment.in_sync() if each not in stale and reachable(context, each))
     return failures_on(map(context.node_of, current), needed_legs(segment))
 

@@ -10,11 +10,16 @@ from vastskyd.manager.rules.scrub import undecided
 from vastskyd.manager.state import sector_sizes
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.clones import has_clones, source_of
-from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.leg_status import leg_statuses, reachable, suspect_legs, volume_status
+from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.leg_status import (
+    leg_statuses,
+    reachable,
+    required_segments,
+    suspect_legs,
+    volume_status,
+)
 from vastskyd.manager.state.pool_growth import stall_note
 from vastskyd.manager.state.pools import pool_report
-from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.cluster.records import (
     SERVING,
@@ -74,7 +79,7 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
         return Health.UNAVAILABLE, why
     statuses = _leg_statuses(context, volume)
     found = [
-        _segment_health(context, volume, segment, statuses) for segment in volume.active_segments()
+        _segment_health(context, volume, segment, statuses) for segment in required_segments(volume)
     ]
     found.append(_pool_health(context, volume))
     worst, why = max(found, key=lambda each: _ORDER.index(each[0]), default=(Health.REDUNDANT, ""))
@@ -130,7 +135,7 @@ def _segment_health(
     held = [e for e, f in statuses.items() if f.condition is LegCondition.HELD]
     of_segment = [leg.extent for leg in segment.legs]
     waiting = [extent for extent in of_segment if extent in held]
-    where = segment_name(volume, segment.index)
+    where = segment_name(volume, segment)
     if waiting:
         return Health.STALLED, f"{where}: writes wait for {_names(context, waiting)}"
     if statuses:
@@ -202,21 +207,10 @@ def _only_suspect_legs(context: PlanningContext, volume: Volume, segment: Segmen
 def _lacking_legs(context: PlanningContext, volume: Volume, segment: Segment) -> tuple[Health, str]:
     """Returns the health of a segment that has fewer legs than it should."""
     count = f"{len(segment.legs)} of {volume.copies_of(segment)}"
-    has = f"{segment_name(volume, segment.index)}: {count} {'legs' if segment.parity else 'copies'}"
+    has = f"{segment_name(volume, segment)}: {count} {'legs' if segment.parity else 'copies'}"
     if segment.layout is None and (absent := absent_nodes(context)):
         return Health.DEGRADED, f"{has} while {describe_absences(context, absent)}"
     return Health.REBUILDING, has
-
-
-def segment_name(volume: Volume, index: int) -> str:
-    """Returns how messages name a data segment or journal."""
-    if not is_journal(index):
-        return f"segment {index}"
-    for segment in volume.all_segments():
-        for parity in (segment.parity, segment.change and segment.change.parity):
-            if parity and parity.journal == index:
-                return f"journal of segment {segment.index}"
-    return "journal"
 
 
 def lacks_rebuild_space(context: PlanningContext, volume: Volume, segment: Segment) -> bool:

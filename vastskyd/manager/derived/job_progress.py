@@ -21,7 +21,7 @@ from vastskyd.manager.rules.stores import job_awaits
 from vastskyd.manager.state.backups import JOB_KINDS
 from vastskyd.manager.state.clones import source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.leg_status import leg_statuses, volume_status
+from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
 from vastskyd.manager.state.store_status import current_report, part_state
 from vastskyd.manager.state.stores import part_name, store_of
@@ -100,7 +100,7 @@ def _head_obstacle(context: PlanningContext, volume: Volume) -> str:
     """Returns why no head can work on the volume now; empty if its head can."""
     attachment = volume.attachment
     if attachment is None:
-        in_sync = (extent for segment in volume.active_segments() for extent in segment.in_sync())
+        in_sync = (extent for segment in required_segments(volume) for extent in segment.in_sync())
         return waiting_for_disks(context, in_sync) or (
             f"waiting for a head that can assemble the detached volume {volume.name}"
         )
@@ -126,7 +126,7 @@ def _head_obstacle(context: PlanningContext, volume: Volume) -> str:
 def _fencing(context: PlanningContext, volume: Volume, epoch: int) -> str:
     unfenced = [
         extent
-        for segment in volume.active_segments()
+        for segment in required_segments(volume)
         for extent in set(recovery_set(segment)).difference(fenced_legs(context, segment, epoch))
     ]
     return waiting_for_disks(context, unfenced) or (

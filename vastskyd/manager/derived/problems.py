@@ -11,7 +11,6 @@ from vastskyd.manager.derived.health import (
     Health,
     Healths,
     lacks_rebuild_space,
-    segment_name,
     smart_warnings,
 )
 from vastskyd.manager.derived.store_views import store_problems
@@ -21,7 +20,7 @@ from vastskyd.manager.rules.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.redundancy import rebuild_delay_s
 from vastskyd.manager.rules.scrub import undecided
 from vastskyd.manager.state import sector_sizes
-from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.manager.state.pool_growth import space_warnings
@@ -275,7 +274,7 @@ def _legs_on_one_host(context: PlanningContext, volume: Volume) -> list[str]:
         nodes = [context.node_of(leg.extent) for leg in segment.legs]
         for node in sorted({node for node in nodes if node is not None and nodes.count(node) > 1}):
             messages.append(
-                f"volume {volume.name}, {segment_name(volume, segment.index)}:"
+                f"volume {volume.name}, {segment_name(volume, segment)}:"
                 f" {nodes.count(node)} of its {len(nodes)} legs are on {node}"
             )
     return messages
