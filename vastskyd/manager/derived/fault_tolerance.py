@@ -6,19 +6,16 @@ from itertools import islice
 
 from vastskyd.manager.state.clones import is_on_source, source_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.leg_status import leg_statuses, reachable, required_segments
+from vastskyd.manager.state.placement import PlacedSegment
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Layout, Role, Segment, Volume
+from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.reported_state import LegCondition
 
 _NOT_CURRENT = (LegCondition.OUT, LegCondition.HELD, LegCondition.RECOVERING)
 _NAMED_MAX = 5
-
-
-def planned_failures(layout: Layout, legs: int) -> int:
-    """Returns how many hosts may fail if all legs are in sync and on different hosts."""
-    return legs - LAYOUTS[layout].data_legs(legs)
 
 
 def failures_on(hosts: Iterable[NodeId | None], needed: int) -> int:
@@ -62,11 +59,25 @@ def needed_legs(segment: Segment) -> int:
     return 1 if segment.parity is None else segment.parity.data_legs
 
 
+def placed_tolerance(
+    context: PlanningContext, placed: Iterable[PlacedSegment], data_legs: int
+) -> int | None:
+    """Returns the number for a planned volume, or None if it has no segments."""
+    disks = context.records.disks
+    found = (
+        failures_on((disks[extent.disk].node for extent in part.extents), needed)
+        for segment in placed
+        for part, needed in ((segment, data_legs), (segment.journal, 1))
+        if part is not None
+    )
+    return min(found, default=None)
+
+
 def cluster_tolerance(context: PlanningContext) -> int | None:
     """Returns the number for the weakest volume with redundancy, or None if there is none."""
     shapes = context.records.indexes.shapes
-    least = min((planned_failures(*shape) for shape in shapes if shape[1] > 1), default=None)
-    for volume in context.volumes_to_show():  # all others are as planned
+    least = min((full_copies(*shape) - 1 for shape in shapes if shape[1] > 1), default=None)
+    for volume in context.volumes_to_show():  # all others have healthy legs on different hosts
         if least and volume.copies > 1:
             least = min(least, tolerated_failures(context, volume))
     return least
@@ -79,9 +90,8 @@ def spare_host_notes(context: PlanningContext) -> tuple[str, ...]:
     if not shapes:
         return ()
     hosts = sum(
-        Role.STORAGE in records.nodes[node].roles and not disks.isdisjoint(records.indexes.online)
+        not disks.isdisjoint(records.indexes.online) and not records.nodes[node].lost
         for node, disks in records.indexes.disks_of.items()
-        if disks
     )
     wide = {shape for shape in shapes if shape[1] >= hosts}
     count = sum(records.indexes.shapes[shape] for shape in wide)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Generator, Sequence
 from typing import Final
 
 from vastskyd.manager.derived import service_metrics, store_metrics
-from vastskyd.manager.derived.fault_tolerance import planned_failures, tolerated_failures
+from vastskyd.manager.derived.fault_tolerance import tolerated_failures
 from vastskyd.manager.derived.health import (
     UNREACHABLE,
     Health,
@@ -22,6 +22,7 @@ from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.space import Space
 from vastskyd.manager.derived.versions import version_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.pools import missing_space, pool_report
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Disk, DiskState, Volume
@@ -227,7 +228,7 @@ def _volumes(look: Look) -> Steps:
     yield Family(VOLUMES, (((health.value,), number) for health, number in counts.items()))
     yield Family(VOLUME_HEALTH, (((*_ids(volume), health), 1) for volume, health in shown))
     yield Family(VOLUME_SIZE, ((_ids(volume), volume.size_bytes) for volume, _ in shown))
-    copies = ((_ids(each), planned_failures(each.layout, each.copies) + 1) for each, _ in shown)
+    copies = ((_ids(each), full_copies(each.layout, each.copies)) for each, _ in shown)
     yield Family(VOLUME_COPIES, copies)
     attached = (
         ((*_ids(volume), on.head), 1) for volume, _ in shown if (on := volume.user_attachment())

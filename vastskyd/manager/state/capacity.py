@@ -127,6 +127,7 @@ class Explanation(msgspec.Struct, frozen=True):
     error: NoSpaceError | None
     largest_bytes: int
     disks: tuple[DiskShare, ...]
+    placed: tuple[PlacedSegment, ...] = ()
 
 
 def explain_volume(
@@ -153,6 +154,7 @@ def explain_volume(
             DiskShare(space.disk, taken[space.disk], why_taken(space, extents, max(sizes)))
             for space in spaces
         ),
+        placed,
     )
 
 

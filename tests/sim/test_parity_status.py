@@ -1,0 +1,118 @@
+"""Views, status, metrics and XML-RPC report the size, health and fault tolerance of volumes."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import SimCluster
+from tests.sim.parity import create_parity, hosts_of, parity_cluster
+from tests.sim.shapes import converged, simulate
+from tests.xmlrpc.test_methods import Client
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.units import MIB
+
+
+async def tolerance(cluster: SimCluster) -> int | None:
+    """Returns the number of volume v, which the status and the metrics must agree with."""
+    hosts = (await cluster.volume("v")).tolerated_failures
+    assert (await cluster.status()).tolerated_failures == hosts
+    assert metric(cluster, "vastsky_volume_tolerated_failures") == hosts
+    return hosts
+
+
+def metric(cluster: SimCluster, name: str) -> float:
+    families = filter(None, cluster.members[cluster.manager].manager.metrics())
+    return next(value for each in families if each.metric.name == name for _, value in each.series)
+
+
+async def power_off(cluster: SimCluster, host: str) -> views.VolumeView:
+    online = (await cluster.status()).nodes_online
+
+    async def is_noticed() -> bool:
+        return (await cluster.status()).nodes_online < online
+
+    cluster.world.power_cut(host)
+    await cluster.until(f"{host} is unreachable", 20, is_noticed)
+    return await cluster.volume("v")
+
+
+def test_sizes_and_tolerance_of_raid6_as_hosts_fail() -> None:
+    async def body(cluster: SimCluster) -> None:
+        asked = requests.ExplainPlacement(size_bytes=16 * MIB, layout=Layout.RAID6)
+        planned = await cluster.ask(asked)
+        assert (planned.data_legs, planned.parity_legs, planned.tolerated_failures) == (3, 2, 2)
+        await create_parity(cluster, layout=Layout.RAID6)
+        view, status = await cluster.volume("v"), await cluster.status()
+        assert (view.data_legs, view.parity_legs, view.health) == (3, 2, "redundant")
+        assert view.raw_bytes == planned.raw_bytes == status.used_bytes
+        assert status.volume_bytes == 16 * MIB
+        assert [each.journal for each in view.segments] == [each.index for each in view.journals]
+        assert [note.partition(":")[0] for note in status.notes] == ["no spare host for volume v"]
+        assert (await tolerance(cluster), metric(cluster, "vastsky_volume_copies")) == (2, 3)
+        listed = await Client(cluster).volume("v")
+        assert (listed["redundancy"], listed["fault"]) == (3, False)
+        for host, health, hosts in (("n2", "degraded", 1), ("n3", "degraded", 0)):
+            view = await power_off(cluster, host)
+            assert (view.health, await tolerance(cluster)) == (health, hosts)
+            assert "cop" not in f"{view.message} {(await cluster.status()).problems}"
+        view = await power_off(cluster, "n4")
+        assert (view.health, await tolerance(cluster)) == ("unavailable", 0)
+        assert view.message.startswith("segment 0: 2 of 5 legs, and it needs 3; without n")
+
+    simulate(body, lambda: parity_cluster(hosts=5))
+
+
+def test_lost_journal_copy_degrades_the_volume() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster, legs=3)
+        assert (await cluster.status()).notes == (), "there are spare hosts"
+        volume = cluster.state_of("v")
+        others = {"n1", *hosts_of(cluster, volume.segments[0])}
+        host = min(set(hosts_of(cluster, volume.journals[0])) - others)
+        view = await power_off(cluster, host)
+        assert (view.health, await tolerance(cluster)) == ("degraded", 0)
+        assert view.message.startswith(f"the journal of segment 0: 1 of 2 legs; without {host}:")
+        assert (await Client(cluster).volume("v"))["fault"]
+
+    simulate(body, lambda: parity_cluster(hosts=5))
+
+
+@pytest.mark.parametrize(("hosts", "tolerated"), [(1, 0), (3, 2)])
+def test_tolerance_of_a_mirror_counts_hosts(hosts: int, tolerated: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        planned = await cluster.ask(requests.ExplainPlacement(size_bytes=8 * MIB, copies=3))
+        await cluster.create("single", 8 * MIB, copies=1)
+        assert (await cluster.status()).tolerated_failures is None
+        await cluster.create("v", 8 * MIB, copies=3)
+        assert (await cluster.volume("v")).tolerated_failures == tolerated
+        assert (await cluster.status()).tolerated_failures == tolerated
+        assert planned.tolerated_failures == tolerated
+        await cluster.delete("v")
+        status = await cluster.status()
+        assert (status.tolerated_failures, status.volume_bytes) == (None, 8 * MIB)
+
+    simulate(body, lambda: converged(0, hosts, disks=3 // hosts))
+
+
+def test_widening_reports_progress_and_stays_redundant() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster, size_bytes=32 * MIB, legs=3)
+        await cluster.attach(head="n1")
+        job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.RAID5, legs=4))
+        done, positions = [], set()
+        while (job := await cluster.job(job)).state is JobState.RUNNING:
+            done.append(job.done_bytes)
+            positions.add(job.message.partition(":")[0])
+            view = await cluster.volume("v")
+            assert (view.health, view.tolerated_failures) == ("redundant", 1), view.message
+            legs = [leg for each in (*view.segments, *view.journals) for leg in each.legs]
+            assert all(leg.done_bytes <= leg.total_bytes for leg in legs if leg.total_bytes)
+            await asyncio.sleep(0.05)
+        assert {"segment 1 of 2", "segment 2 of 2"} <= positions
+        assert done == sorted(done)
+        assert len(set(done)) > 2
+        assert [each.data_legs for each in (await cluster.volume("v")).segments] == [3, 3]
+
+    simulate(body, lambda: parity_cluster(hosts=4))
