@@ -23,7 +23,7 @@ POLL_S = 0.2
 _ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 KEYS = {
     "Tab": "\ue004", "Enter": "\ue007", "Escape": "\ue00c", "Shift": "\ue008",
-    "Control": "\ue009", "Space": " ",
+    "Control": "\ue009", "Space": " ", "ArrowUp": "\ue013",
 }  # fmt: skip
 _OPTIONS = (
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run",

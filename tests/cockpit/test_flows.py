@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from tests.cockpit.browser import KEYS
 from tests.cockpit.conftest import SPEED, Show
 from vastskyd.manager.state.context import DEAD_S, Policy
 from vastskyd.model.api import requests, views
@@ -95,6 +96,33 @@ def four_hosts() -> Iterator[SimulatedHost]:
     shape = THREE_HOSTS | {"host4": THREE_HOSTS["host3"]}
     with SimulatedHost(shape, speed=SPEED).running() as host:
         yield host
+
+
+@pytest.mark.long
+def test_create_widen_and_mirror_a_parity_volume(four_hosts: SimulatedHost, show: Show) -> None:
+    page = show(four_hosts).go("volumes")
+    page.click("Create volume")
+    page.fill("Name", "archive")
+    page.fill("Size", "60M")
+    page.field("Redundancy").type("Double")
+    page.find("[role=alert]", "Use fewer legs, or add disks or hosts.")
+    page.field("Redundancy").type(KEYS["ArrowUp"])
+    page.shows("The maximum with 3+1 legs is", "1 storage host may fail.")
+    page.field("Legs").type("3")
+    page.shows("vastskyctl volume create archive 60M --layout raid5 --legs 3")
+    page.click("Create")
+    page.shows("2+1 legs (raid5)", "Write journals", "60.0 MiB usable, 133.0 MiB raw")
+    page.click("Change redundancy")
+    page.field("Legs").type("All")
+    page.shows("vastskyctl volume set archive --layout raid5 --legs auto")
+    page.click("Change")
+    page.shows("3+1 legs (raid5)", "A leg is added when a storage host is added.")
+    page.click("Change redundancy")
+    page.field("Redundancy").type("Mirrored")
+    page.shows("vastskyctl volume set archive --layout raid1 --copies 2")
+    page.click("Change")
+    page.shows("2 copies")
+    page.hides("Write journals")
 
 
 def test_lost_host_is_one_problem_and_is_rebuilt_on_request(

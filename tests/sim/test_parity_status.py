@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.parity import create_parity, hosts_of, parity_cluster
+from tests.sim.parity import create_parity, parity_cluster
 from tests.sim.shapes import converged, simulate
 from tests.xmlrpc.test_methods import Client
 from vastskyd.model.api import requests, views
@@ -67,16 +67,22 @@ def test_sizes_and_tolerance_of_raid6_as_hosts_fail() -> None:
 def test_lost_journal_copy_degrades_the_volume() -> None:
     async def body(cluster: SimCluster) -> None:
         await create_parity(cluster, legs=3)
-        assert (await cluster.status()).notes == (), "there are spare hosts"
-        volume = cluster.state_of("v")
-        others = {"n1", *hosts_of(cluster, volume.segments[0])}
-        host = min(set(hosts_of(cluster, volume.journals[0])) - others)
-        view = await power_off(cluster, host)
+        assert (await cluster.status()).notes == (), "there is a spare host"
+        disk = cluster.state().disk_of(cluster.state_of("v").journals[0].legs[0].extent)
+        assert disk is not None
+        cluster.world.hosts[host := disk.node].pull(disk.serial)
+
+        async def is_noticed() -> bool:
+            return not await cluster.redundant()
+
+        await cluster.until("the disk is missing", 10, is_noticed)
+        view = await cluster.volume("v")
+        assert all(leg.reachable for leg in view.segments[0].legs)
         assert (view.health, await tolerance(cluster)) == ("degraded", 0)
         assert view.message.startswith(f"the journal of segment 0: 1 of 2 legs; without {host}:")
         assert (await Client(cluster).volume("v"))["fault"]
 
-    simulate(body, lambda: parity_cluster(hosts=5))
+    simulate(body, lambda: parity_cluster(hosts=4, disks=2))
 
 
 @pytest.mark.parametrize(("hosts", "tolerated"), [(1, 0), (3, 2)])
@@ -96,13 +102,14 @@ def test_tolerance_of_a_mirror_counts_hosts(hosts: int, tolerated: int) -> None:
     simulate(body, lambda: converged(0, hosts, disks=3 // hosts))
 
 
+@pytest.mark.long
 def test_widening_reports_progress_and_stays_redundant() -> None:
     async def body(cluster: SimCluster) -> None:
         await create_parity(cluster, size_bytes=32 * MIB, legs=3)
         await cluster.attach(head="n1")
         job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.RAID5, legs=4))
-        done, positions = [], set()
-        while (job := await cluster.job(job)).state is JobState.RUNNING:
+        show, done, positions = requests.ShowJob(job=job.id), [], set()
+        while (job := (await cluster.ask(show)).jobs[0]).state is JobState.RUNNING:
             done.append(job.done_bytes)
             positions.add(job.message.partition(":")[0])
             view = await cluster.volume("v")

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.parity import journal_copies
 from vastskyd.model.cluster.records import AttachmentState, LegState, Role
 from vastskyd.model.id_numbers import numbered
 from vastskyd.model.state.reported_state import LegCondition
@@ -127,7 +128,7 @@ def _listed(number: int, volume: views.VolumeView, heads: Mapping[Any, int]) -> 
         "capacity": gib_up(volume.size_bytes),
         "associated_to": [],
         "associated_from": [],
-        "fault": any(_lacks_legs(volume, each) for each in (*volume.segments, *volume.journals)),
+        "fault": _lacks_legs(volume),
         "bind_status": status,
         "bind_event": event,
         "ctime": _created(volume),
@@ -139,9 +140,14 @@ def _redundancy(volume: views.VolumeView) -> int:
     return volume.parity_legs + 1 if volume.parity_legs else volume.copies
 
 
-def _lacks_legs(volume: views.VolumeView, segment: views.SegmentView) -> bool:
-    wanted = segment.data_legs + segment.parity_legs or _redundancy(volume)
-    return [_leg_status(leg) for leg in segment.legs].count(_IN_SYNC) < wanted
+def _lacks_legs(volume: views.VolumeView) -> bool:
+    journals = {journal.index: journal for journal in volume.journals}
+    wanted = []
+    for segment in volume.segments:
+        wanted.append((segment, segment.data_legs + segment.parity_legs or _redundancy(volume)))
+        if journal := journals.get(segment.journal):
+            wanted.append((journal, journal_copies(segment.parity_legs)))
+    return any([*map(_leg_status, each.legs)].count(_IN_SYNC) < legs for each, legs in wanted)
 
 
 def _leg_status(leg: views.LegView) -> int:

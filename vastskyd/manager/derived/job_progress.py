@@ -34,6 +34,7 @@ from vastskyd.model.state.quorum import recovery_set
 from vastskyd.model.state.reported_state import LegCondition
 
 _RATE_AFTER_S = 1.0
+_DISKS_NAMED_MAX = 2
 
 Progress = tuple[int, str]
 """The bytes that are done, and the current activity or obstacle."""
@@ -149,7 +150,8 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
     ):
         return obstacle
     if disks := {disk_name(disk) for disk in map(context.records.disk_of, running) if disk}:
-        return f"copying to {', '.join(sorted(disks))}"
+        many = len(disks) > _DISKS_NAMED_MAX
+        return f"copying to {_hosts(context, running) if many else ', '.join(sorted(disks))}"
     if preparing := _preparation(context, extents)[1]:
         return preparing
     if sum(each.condition is LegCondition.ACTIVE for each in found) == len(extents):
@@ -247,7 +249,8 @@ def _change(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     legs = [leg for each in volume.active_segments() for leg in each.all_legs()]
     if filling := [leg.extent for leg in legs if leg.state is LegState.REBUILDING]:
         return done_bytes, _position(volume) + _copying(context, volume, filling)
-    if any(each.layout and not each.change for each in volume.segments):
+    is_idle = not any(each.change for each in volume.segments)
+    if is_idle and any(each.layout for each in volume.segments):
         return done_bytes, _head_obstacle(context, volume) or f"queued: {_rebuild_limit(context)}"
     extents = [leg.extent for leg in legs] + _extents_of(volume.growing)
     return done_bytes, (

@@ -10,7 +10,11 @@ from vastskyd.manager.derived.desired_state import (
     candidate_message,
     manager_disk_info,
 )
-from vastskyd.manager.derived.fault_tolerance import cluster_tolerance, spare_host_notes
+from vastskyd.manager.derived.fault_tolerance import (
+    cluster_tolerance,
+    placed_tolerance,
+    spare_host_notes,
+)
 from vastskyd.manager.derived.health import (
     Health,
     Healths,
@@ -59,6 +63,7 @@ from vastskyd.model.api.views import (
     VolumeHealths,
 )
 from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import (
     Disk,
     DiskState,
@@ -397,12 +402,17 @@ def explain_placement(context: PlanningContext, request: ExplainPlacement) -> Pl
     what = f"{format_size(align_up(request.size_bytes))} in {policy.described}"
     largest = format_largest_size(found.largest_bytes)
     fits = f"{what} fit; the largest that fits now is {largest}"
+    data_legs = LAYOUTS[layout].data_legs(copies)
     return Placement(
         fits=found.error is None,
         reason=fits if found.error is None else found.error.message,
         hint="" if found.error is None else found.error.hint,
         disks=tuple(verdicts),
         largest_bytes=found.largest_bytes,
+        data_legs=data_legs if policy.parity_legs else 0,
+        parity_legs=policy.parity_legs,
+        raw_bytes=sum(answer.takes_bytes for answer in found.disks),
+        tolerated_failures=placed_tolerance(context, found.placed, data_legs),
     )
 
 

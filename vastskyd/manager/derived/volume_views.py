@@ -7,7 +7,6 @@ from collections.abc import Callable, Collection, Iterator
 from vastskyd.manager.derived.backup_views import backup_statuses
 from vastskyd.manager.derived.fault_tolerance import (
     needed_legs,
-    planned_failures,
     tolerated_failures,
 )
 from vastskyd.manager.derived.health import Health, healths, volume_health
@@ -16,6 +15,7 @@ from vastskyd.manager.rules.copy_changes import change_note
 from vastskyd.manager.state.backups import volumes_with_plans
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.sector_sizes import sector_bytes
@@ -143,7 +143,7 @@ def _sort_key(context: PlanningContext, order: VolumeOrder) -> Callable[[Volume]
         case VolumeOrder.SIZE:
             return lambda volume: f"{volume.size_bytes:020}"
         case VolumeOrder.COPIES:
-            return lambda volume: f"{planned_failures(volume.layout, volume.copies) + 1:03}"
+            return lambda volume: f"{full_copies(volume.layout, volume.copies):03}"
         case VolumeOrder.HEAD:
             return lambda volume: "" if (on := volume.user_attachment()) is None else on.head
         case VolumeOrder.CREATED:

@@ -57,8 +57,9 @@ def legs_option(default_text: str) -> Callable[[Callable[..., None]], Callable[.
     return option(
         "--legs", metavar=f"N|{_AUTO}", callback=_legs, shell_complete=_complete_legs,
         default_text=default_text,
-        help=f"The number of data and parity legs, each on a different host: {_ranges()}."
-        f" `{_AUTO}` uses all storage hosts, and adds a leg when a host is added.",
+        help=f"The number of data and parity legs, each on a different host or disk:"
+        f" {_ranges()}. `{_AUTO}` uses all storage hosts, and adds a leg when a host is"
+        " added.",
     )  # fmt: skip
 
 

@@ -104,7 +104,8 @@ class RestoreBackup(ChangeRequest):
     target: str = ""
     """The target's name. API: Empty for the cluster's only target."""
     copies: int = 0
-    """The new volume's number of copies (replicas). API: 0 for the same as the original."""
+    """The new volume's number of copies (replicas). With this option, it is mirrored even if the
+    original had parity. API: 0 for the same as the original."""
     head: str = ""
     """The head that writes the volume. API: Empty for any."""
 

@@ -88,8 +88,7 @@ class CreateVolume(ChangeRequest):
     size_bytes: int
     """The size in bytes: at least 8 MiB, rounded up to a whole MiB."""
     copies: int = 2
-    """The number of copies (replicas), each on a different host or disk. API: Ignored with parity.
-    """
+    """The number of copies (replicas), each on a different host or disk. API: Not with parity."""
     layout: Layout = DEFAULT_LAYOUT
     """How the data is protected: `raid1` mirrors it with md, `mirror` with device-mapper (for heads
     without md), `raid5` and `raid6` stripe it with one or two parity legs, and `linear` is a single
@@ -199,7 +198,8 @@ class CloneVolume(ChangeRequest):
     snapshot: str = ""
     """The name of the snapshot to clone; empty for the volume's current contents."""
     copies: int = 0
-    """The clone's number of copies (replicas). API: 0 for the same as the source."""
+    """The clone's number of copies (replicas). With this option, the clone of a volume with parity
+    is mirrored. API: 0 for the same as the source."""
 
 
 class SetSnapshotSchedule(ChangeRequest):
