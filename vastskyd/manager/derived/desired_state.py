@@ -236,6 +236,8 @@ def volume_spec(
     scrubs: frozenset[VolumeId],
 ) -> VolumeSpec:
     scrub = volume.scrub if volume.id in scrubs else None
+    is_attaching = attachment.state is AttachmentState.ATTACHING
+    is_forced = attachment.forced and is_attaching and not has_rebooted(context, attachment)
     specs = tuple(
         SegmentSpec(
             index=segment.index,
@@ -251,6 +253,7 @@ def volume_spec(
             else _change_spec(context, head, volume, attachment, segment, segment.change),
             parity=segment.parity,
             copies=segment.copies,
+            forced=is_forced and segment.parity is not None,
             rewrite_parity=scrub is not None and rewrites_parity(scrub, segment),
         )
         for segment in volume.active_segments()

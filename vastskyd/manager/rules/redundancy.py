@@ -8,7 +8,7 @@ import msgspec
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
-from vastskyd.manager.state.leg_status import is_readable
+from vastskyd.manager.state.leg_status import is_readable, leg_statuses
 from vastskyd.manager.state.sector_sizes import place_replacement
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -259,8 +259,8 @@ def is_lost(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg
     """
     if segment.in_doubt:  # no leg is replaced before the head has assembled the array
         return False
-    if segment.parity is not None and segment.initialised and not is_readable(context, segment):
-        return False  # nothing can be rebuilt, and the leg's contents may yet be needed
+    if segment.parity is not None and _may_be_needed(context, volume, segment, leg):
+        return False
     if leg.state is LegState.FAILED:
         return True
     # A leg must first leave the in-sync set through the head's report, since the head may still
@@ -273,6 +273,16 @@ def is_lost(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg
     if not LAYOUTS[volume.layout_of(segment)].redundant and segment.initialised:
         return False
     return is_gone(context, leg.extent) or _is_unwritten_on_leaving_disk(context, segment, leg)
+
+
+def _may_be_needed(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:
+    """Returns whether a leg with parity may hold data that the in-sync legs cannot restore. It may
+    have been rebuilt completely just before another one was lost."""
+    if leg.state is LegState.IN_SYNC or not segment.initialised:
+        return False
+    status = leg_statuses(context, volume).get(leg.extent)
+    is_member = status is not None and status.condition in (LegCondition.ACTIVE, LegCondition.HELD)
+    return is_member or not is_readable(context, segment)
 
 
 def _is_unwritten_on_leaving_disk(context: PlanningContext, segment: Segment, leg: Leg) -> bool:

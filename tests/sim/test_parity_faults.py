@@ -1,0 +1,407 @@
+"""Tests what the manager does when legs, journals and hosts of a volume with parity are lost."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import msgspec
+import pytest
+
+from tests.sim.cluster import REBUILD_DELAY_S, Shape, SimCluster
+from tests.sim.parity import create_parity, fill, hosts_of
+from tests.sim.shapes import simulate
+from tests.sim.test_maintenance import maintain
+from tests.sim.test_scrub import flip
+from tests.tiers import long_except
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.records import DiskState, Layout, LegState, Role, Segment
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import DiskId, ExtentId, NodeId
+from vastskyd.model.units import MIB
+
+RAID5, RAID6 = Layout.RAID5, Layout.RAID6
+Body = Callable[[SimCluster], Awaitable[None]]
+
+
+def run(body: Body, hosts: int = 3, *, rotating: bool = False) -> None:
+    """Runs on storage hosts s1, s2 and so on, and the heads h1 (the manager) and h2."""
+    shape: Shape = {"h1": ((Role.MANAGER, Role.HEAD), 0), "h2": ((Role.HEAD,), 0)}
+    shape = {**shape, **{f"s{n}": ((Role.STORAGE,), 1) for n in range(1, hosts + 1)}}
+
+    def build() -> SimCluster:
+        cluster = SimCluster(0, shape, disk_bytes=256 * MIB)
+        for host in cluster.world.hosts.values() if rotating else ():
+            for media in host.media:
+                media.smart = msgspec.structs.replace(media.smart, wear_percent=None)
+        return cluster
+
+    simulate(body, build)
+
+
+async def written(
+    cluster: SimCluster, layout: Layout = RAID5, legs: int = 0, head: str = "h1", **fields: object
+) -> None:
+    await create_parity(cluster, layout=layout, legs=legs, **fields)  # type: ignore[arg-type]
+    await cluster.attach(head=head)
+    await fill(cluster, step=2)
+
+
+def data(cluster: SimCluster) -> Segment:
+    return cluster.state_of("v").segments[0]
+
+
+def journal(cluster: SimCluster) -> Segment:
+    parity = data(cluster).parity
+    assert parity is not None
+    return cluster.state_of("v").segment(parity.journal)
+
+
+def disk_of(cluster: SimCluster, segment: Segment, leg: int = 0) -> DiskId:
+    return cluster.state().extents[segment.legs[leg].extent].disk
+
+
+def extents(segment: Segment) -> set[ExtentId]:
+    return {leg.extent for leg in segment.legs}
+
+
+def is_whole(cluster: SimCluster) -> bool:
+    volume = cluster.state_of("v")
+    return all(
+        len(each.in_sync()) == len(each.legs) == volume.copies_of(each) and each.change is None
+        for each in volume.stored_segments()
+    )
+
+
+async def power_off(cluster: SimCluster, *hosts: str) -> None:
+    for host in hosts:
+        cluster.world.power_cut(host)
+    await asyncio.sleep(15)
+
+
+async def failed_attach(cluster: SimCluster, head: str = "h2", *, force: bool = False) -> Job:
+    request = requests.AttachVolume(volume="v", head=NodeId(head), force=force)
+    job = await cluster.job(await cluster.start_job(request))
+    assert job.state is JobState.FAILED, job
+    return job
+
+
+async def verify(cluster: SimCluster) -> None:
+    """Waits for full redundancy, reads everything, and deletes the volume."""
+    await cluster.until("all legs are in sync", 300, lambda: is_whole(cluster))
+    if not cluster.owner("v"):
+        await cluster.attach(head="h2")
+    await cluster.until("it is attached", 60, lambda: cluster.attached_on("v"))
+    await cluster.checker.read_all(cluster.owner("v"), "v")
+    await cluster.detach()
+    await cluster.delete()
+    await cluster.nothing_left()
+
+
+# --- replacing legs ---------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("attached", long_except([True, False], False))
+def test_lost_host_is_replaced_in_the_segment_and_its_journal(*, attached: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, legs=3)
+        if not attached:
+            await cluster.detach()
+        lost = min(set(hosts_of(cluster, data(cluster))) & set(hosts_of(cluster, journal(cluster))))
+        await power_off(cluster, lost)
+
+        def is_replaced() -> bool:
+            hosts = hosts_of(cluster, data(cluster)) + hosts_of(cluster, journal(cluster))
+            return lost not in hosts and is_whole(cluster)
+
+        await cluster.until("the host is replaced", REBUILD_DELAY_S + 200, is_replaced)
+        assert any("the journal of segment 0" in e.message for e in cluster.state().events.values())
+        cluster.power_on(lost)
+        await verify(cluster)
+
+    run(body, hosts=4)
+
+
+@pytest.mark.long
+def test_stale_leg_is_kept_while_nothing_can_be_rebuilt() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, legs=3)
+        before, (first, second, _) = extents(data(cluster)), hosts_of(cluster, data(cluster))
+        await power_off(cluster, first)
+        await fill(cluster, step=3)
+        await cluster.until("it is out", 40, lambda: len(data(cluster).in_sync()) == 2)
+        await power_off(cluster, second)
+        await asyncio.sleep(2 * REBUILD_DELAY_S)
+        assert extents(data(cluster)) == before
+        assert len(data(cluster).in_sync()) == 2
+        cluster.power_on(first, second)
+        await verify(cluster)
+
+    run(body, hosts=4)
+
+
+# --- attaching --------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("force", long_except([False, True], True))
+def test_attach_waits_for_the_data_legs_even_by_force(*, force: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster)
+        await cluster.detach()
+        before, lost = (
+            (data(cluster).legs, journal(cluster).legs),
+            hosts_of(cluster, journal(cluster)),
+        )
+        await power_off(cluster, *lost)
+        job = await failed_attach(cluster, force=force)
+        assert "segment 0 has 1 of 3 in-sync legs reachable and needs 2" in job.message
+        assert "--force" not in job.message
+        assert (data(cluster).legs, journal(cluster).legs) == before
+        cluster.power_on(lost[0])
+        await asyncio.sleep(15)
+        await cluster.attach(head="h2")
+        await cluster.checker.read_all("h2", "v")
+        cluster.power_on(lost[1])
+        await verify(cluster)
+
+    run(body)
+
+
+@pytest.mark.long
+def test_forced_attach_keeps_a_leg_that_turns_out_to_be_needed() -> None:
+    """The head dropped a leg and died before the manager heard of it."""
+
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, head="h2")
+        (stale,) = set(hosts_of(cluster, data(cluster))) - set(hosts_of(cluster, journal(cluster)))
+        needed = hosts_of(cluster, journal(cluster))[0]
+        cluster.world.kill_daemon("h1", down_s=90)
+        await power_off(cluster, stale)
+        await fill(cluster, step=3)
+        await power_off(cluster, "h2", needed)
+        cluster.power_on(stale)
+        await asyncio.sleep(90)
+        assert len(data(cluster).in_sync()) == 3
+        await failed_attach(cluster, "h1", force=True)
+        assert not data(cluster).in_state(LegState.FAILED)
+        cluster.power_on(needed, "h2")
+        await asyncio.sleep(30)
+        await verify(cluster)
+
+    run(body)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("pair", [(0, 1), (1, 3)])
+def test_raid6_fails_over_without_two_hosts_of_its_journal(pair: tuple[int, int]) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, RAID6, head="h2", standby=("h1",))
+        lost = [hosts_of(cluster, journal(cluster))[each] for each in pair]
+        await power_off(cluster, "h2", *lost)
+        await cluster.until("it has failed over", 90, lambda: cluster.attached_on("v") == "h1")
+        await cluster.checker.read_all("h1", "v")
+        await fill(cluster, step=3)
+        cluster.power_on("h2", *lost)
+        await verify(cluster)
+
+    run(body, hosts=5)
+
+
+async def with_journal_apart(cluster: SimCluster) -> None:
+    """Writes to a volume whose journal is on the SSDs of the hosts j1 and j2."""
+    for name in ("j1", "j2"):
+        await cluster.join(name, Role.STORAGE, disks=1, disk_bytes=64 * MIB)
+    await asyncio.sleep(10)
+    await written(cluster, legs=3, head="h2")
+    assert sorted(hosts_of(cluster, journal(cluster))) == ["j1", "j2"]
+
+
+def test_lost_journal_needs_force_and_the_parity_is_rewritten() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await with_journal_apart(cluster)
+        index = journal(cluster).index
+        await power_off(cluster, "h2", "j1", "j2")
+        flip(cluster, 0, 0, 0)  # in the guard: like a write that reached only one leg
+        job = await failed_attach(cluster, "h1")
+        assert "the journal of segment 0 has 0 of 2" in job.message
+        assert "--force" in job.message
+        await cluster.attach(head="h1", force=True)
+        assert journal(cluster).index == index
+        await cluster.until("it is scrubbed", 120, lambda: cluster.state_of("v").scrubbed)
+        assert "recomputed" in str(cluster.state_of("v").scrubbed)
+        assert not data(cluster).journal_lost
+        cluster.power_on("h2", "j1", "j2")
+        await verify(cluster)
+
+    run(body, rotating=True)
+
+
+# --- scrubs -----------------------------------------------------------------------------------
+
+
+def test_scrub_rewrites_the_parity_only_on_request() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster)
+        assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
+        flip(cluster, 0, 1, 3 * MIB)
+        for _ in range(2):
+            job = await cluster.do(requests.ScrubVolume(volume="v"))
+            assert "`vastskyctl volume scrub v --rewrite-parity`" in job.message
+            assert data(cluster).undecided_bytes
+        assert any("does not match" in each for each in (await cluster.status()).problems)
+        job = await cluster.do(requests.ScrubVolume(volume="v", rewrite_parity=True))
+        assert "recomputed" in job.message
+        assert not data(cluster).undecided_bytes
+        assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
+
+    run(body)
+
+
+# --- removing disks and hosts -----------------------------------------------------------------
+
+
+@pytest.mark.parametrize("attached", long_except([True, False], True))
+def test_retired_disk_loses_its_legs_without_loss_of_redundancy(*, attached: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, legs=3, size_bytes=32 * MIB)
+        if not attached:
+            await cluster.detach()
+        disk = disk_of(cluster, journal(cluster))
+        job = await cluster.start_job(requests.RetireDisk(disk=disk))
+
+        def is_retired() -> bool:
+            assert all(len(each.in_sync()) == 3 for each in cluster.state_of("v").segments)
+            return cluster.state().jobs[job.id].state is JobState.DONE
+
+        await cluster.until("the disk is retired", 300, is_retired)
+        await verify(cluster)
+
+    run(body, hosts=4)
+
+
+@pytest.mark.long
+def test_failing_disk_is_emptied_once_there_is_space() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster)
+        disk, before = disk_of(cluster, data(cluster)), data(cluster).legs
+        await cluster.ask(requests.FailDisk(disk=disk))
+        await asyncio.sleep(30)
+        assert cluster.state().disks[disk].state is DiskState.FAILING
+        assert data(cluster).legs == before
+        assert any("no other disk has space" in p for p in (await cluster.status()).problems)
+        await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
+        await cluster.until("it is empty", 200, lambda: not any(cluster.state().legs_on(disk)))
+        await verify(cluster)
+
+    run(body)
+
+
+@pytest.mark.long
+def test_legs_that_share_a_host_are_moved_apart() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster)
+        await cluster.detach()
+        cluster.world.move_disk(cluster.world.hosts["s3"].media[0], "s2")
+        await cluster.until(
+            "it moved", 60, lambda: hosts_of(cluster, data(cluster)).count("s2") == 2
+        )
+        await cluster.attach(head="h1")
+        await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
+        await cluster.until("apart", 200, lambda: len(set(hosts_of(cluster, data(cluster)))) == 3)
+        await verify(cluster)
+
+    run(body)
+
+
+def test_dead_host_is_removed_only_if_the_others_have_the_data() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster)
+        await cluster.detach()
+        (first,) = set(hosts_of(cluster, data(cluster))) - set(hosts_of(cluster, journal(cluster)))
+        second = hosts_of(cluster, journal(cluster))[0]
+        await power_off(cluster, first, second)
+        await asyncio.sleep(40)
+        await cluster.ask(requests.RemoveNode(node=NodeId(first)))
+        with pytest.raises(ConflictError, match="the only copy of v"):
+            await cluster.ask(requests.RemoveNode(node=NodeId(second)))
+        cluster.power_on(second)
+        await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
+        await cluster.until("it is repaired", 200, lambda: is_whole(cluster))
+        await cluster.attach(head="h2")
+        await cluster.checker.read_all("h2", "v")
+
+    run(body)
+
+
+@pytest.mark.long
+def test_last_host_of_a_journal_is_not_removed() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await with_journal_apart(cluster)
+        await cluster.detach()
+        await power_off(cluster, "j1", "j2")
+        await asyncio.sleep(40)
+        await cluster.ask(requests.RemoveNode(node=NodeId("j1")))
+        with pytest.raises(ConflictError) as refusal:
+            await cluster.ask(requests.RemoveNode(node=NodeId("j2")))
+        assert "--force" in refusal.value.hint
+        await cluster.attach(head="h1", force=True)
+        await cluster.checker.read_all("h1", "v")
+        await cluster.until("it is repaired", 200, lambda: is_whole(cluster))
+        await cluster.ask(requests.RemoveNode(node=NodeId("j2")))
+
+    run(body, rotating=True)
+
+
+# --- maintenance ------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("layout", "hosts"), long_except([(RAID5, 3), (RAID6, 5)], (RAID5, 3)))
+def test_next_host_waits_for_the_rebuild(layout: Layout, hosts: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, layout)
+        said = (await cluster.do(maintain("s1"))).message
+        assert "its legs of v are rebuilt in full, which reads 18.0 MiB and writes" in said
+        assert ("v has no redundancy" in said) is (layout is RAID5)
+        await power_off(cluster, "s1")
+        await fill(cluster, step=3)
+        job = await cluster.start_job(maintain("s2"))
+        cluster.world.hosts["s1"].media[0].slow_s = 0.5
+        cluster.power_on("s1")
+        await asyncio.sleep(1)
+        await cluster.ask(requests.ResumeNode(node=NodeId("s1")))
+        assert (await cluster.job(job)).state is JobState.DONE
+        assert len(data(cluster).in_sync()) == hosts
+        cluster.world.hosts["s1"].media[0].slow_s = 0.0
+        await power_off(cluster, "s2")
+        await cluster.checker.read_all("h1", "v")
+
+    run(body, hosts)
+
+
+@pytest.mark.long
+def test_host_is_not_released_while_another_leg_is_lost() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster)
+        (other,) = set(hosts_of(cluster, data(cluster))) - set(hosts_of(cluster, journal(cluster)))
+        await power_off(cluster, other)
+        job = await cluster.start_job(maintain(hosts_of(cluster, journal(cluster))[0]))
+        await asyncio.sleep(60)
+        assert cluster.state().jobs[job.id].state is JobState.RUNNING
+        cluster.power_on(other)
+        assert (await cluster.job(job)).state is JobState.DONE
+        assert is_whole(cluster)
+
+    run(body)
+
+
+@pytest.mark.long
+def test_evacuated_host_keeps_no_leg() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, legs=3, size_bytes=32 * MIB)
+        host = hosts_of(cluster, journal(cluster))[0]
+        job = await cluster.do(maintain(host, empty=True), within_s=400)
+        assert "rebuilt in full" not in job.message
+        parts = cluster.state_of("v").stored_segments()
+        assert not any(host in hosts_of(cluster, each) for each in parts)
+        await verify(cluster)
+
+    run(body, hosts=4)
