@@ -100,7 +100,7 @@ async def verify(cluster: SimCluster) -> None:
 # --- replacing legs ---------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("attached", long_except([True, False], False))
+@pytest.mark.parametrize("attached", long_except([True, False]))
 def test_lost_host_is_replaced_in_the_segment_and_its_journal(*, attached: bool) -> None:
     async def body(cluster: SimCluster) -> None:
         await written(cluster, legs=3)
@@ -206,13 +206,15 @@ def test_raid6_fails_over_without_two_hosts_of_its_journal(pair: tuple[int, int]
     run(body, hosts=5)
 
 
-async def with_journal_apart(cluster: SimCluster) -> None:
-    """Writes to a volume whose journal is on the SSDs of the hosts j1 and j2."""
-    for name in ("j1", "j2"):
+async def with_journal_apart(cluster: SimCluster, layout: Layout = RAID5) -> list[str]:
+    """Writes to a volume whose journal is on the SSDs of new hosts j1, j2 and so on."""
+    hosts = ["j1", "j2"] if layout is RAID5 else ["j1", "j2", "j3", "j4"]
+    for name in hosts:
         await cluster.join(name, Role.STORAGE, disks=1, disk_bytes=64 * MIB)
     await asyncio.sleep(10)
-    await written(cluster, legs=3, head="h2")
-    assert sorted(hosts_of(cluster, journal(cluster))) == ["j1", "j2"]
+    await written(cluster, layout, legs=len(hosts) + 1, head="h2")
+    assert sorted(hosts_of(cluster, journal(cluster))) == hosts
+    return hosts
 
 
 def test_lost_journal_needs_force_and_the_parity_is_rewritten() -> None:
@@ -226,13 +228,47 @@ def test_lost_journal_needs_force_and_the_parity_is_rewritten() -> None:
         assert "--force" in job.message
         await cluster.attach(head="h1", force=True)
         assert journal(cluster).index == index
-        await cluster.until("it is scrubbed", 120, lambda: cluster.state_of("v").scrubbed)
-        assert "recomputed" in str(cluster.state_of("v").scrubbed)
-        assert not data(cluster).journal_lost
+        assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
         cluster.power_on("h2", "j1", "j2")
         await verify(cluster)
 
     run(body, rotating=True)
+
+
+@pytest.mark.long
+def test_journal_lost_under_a_running_head() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await with_journal_apart(cluster)
+        await power_off(cluster, "j1", "j2")
+        await asyncio.sleep(2 * REBUILD_DELAY_S)
+        assert len(journal(cluster).in_sync()) == 2
+        await cluster.detach()
+        await cluster.attach(head="h2", force=True)
+        await fill(cluster, step=3)
+        cluster.power_on("j1", "j2")
+        await verify(cluster)
+
+    run(body, rotating=True)
+
+
+@pytest.mark.long
+def test_forced_attach_does_not_replay_a_journal_that_may_be_stale() -> None:
+    async def body(cluster: SimCluster) -> None:
+        hosts = await with_journal_apart(cluster, RAID6)
+        before = extents(journal(cluster))
+        cluster.world.kill_daemon("h1", down_s=90)
+        await power_off(cluster, hosts[0])
+        await fill(cluster, step=3)
+        await power_off(cluster, "h2", *hosts[1:])
+        cluster.power_on(hosts[0])
+        await asyncio.sleep(120)
+        assert "has 1 of 4" in (await failed_attach(cluster, "h1")).message
+        await cluster.attach(head="h1", force=True)
+        assert not before & extents(journal(cluster))
+        cluster.power_on("h2", *hosts[1:])
+        await verify(cluster)
+
+    run(body, hosts=5, rotating=True)
 
 
 # --- scrubs -----------------------------------------------------------------------------------
@@ -259,7 +295,7 @@ def test_scrub_rewrites_the_parity_only_on_request() -> None:
 # --- removing disks and hosts -----------------------------------------------------------------
 
 
-@pytest.mark.parametrize("attached", long_except([True, False], True))
+@pytest.mark.parametrize("attached", long_except([True, False]))
 def test_retired_disk_loses_its_legs_without_loss_of_redundancy(*, attached: bool) -> None:
     async def body(cluster: SimCluster) -> None:
         await written(cluster, legs=3, size_bytes=32 * MIB)
@@ -312,6 +348,7 @@ def test_legs_that_share_a_host_are_moved_apart() -> None:
     run(body)
 
 
+@pytest.mark.long
 def test_dead_host_is_removed_only_if_the_others_have_the_data() -> None:
     async def body(cluster: SimCluster) -> None:
         await written(cluster)

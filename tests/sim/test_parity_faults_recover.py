@@ -11,6 +11,7 @@ from tests.sim.test_parity_faults import (
     RAID5,
     RAID6,
     data,
+    extents,
     failed_attach,
     is_whole,
     journal,
@@ -25,6 +26,8 @@ from tests.tiers import long_except
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout, LegState, Volume
+from vastskyd.model.ondisk.disk_metadata import PARITY_FEATURE
+from vastskyd.model.ondisk.disk_metadata_slots import Current, choose
 from vastskyd.model.units import MIB
 
 
@@ -39,6 +42,12 @@ def shape_of(volume: Volume) -> object:
 
 def lengths(state: ClusterState) -> dict[str, int]:
     return {extent.id: extent.length_bytes for extent in state.extents.values()}
+
+
+def features(cluster: SimCluster) -> set[str]:
+    found = (choose(tuple(m.slots)) for host in cluster.world.hosts.values() for m in host.media)
+    described = (each.description for each in found if isinstance(each, Current))
+    return {feature for each in described for feature in each.required_features}
 
 
 async def stop_writing(cluster: SimCluster) -> None:
@@ -93,7 +102,7 @@ def test_recovery_with_a_host_down(*, attached: bool, has_journal: bool) -> None
         await cluster.attach(head="h2", force=has_journal and not attached)
         await cluster.checker.read_all("h2", "v")
         await fill(cluster, step=3)
-        assert not data(cluster).journal_lost
+        assert extents(journal(cluster)) & before.extents.keys(), "the journal is kept"
         await cluster.detach()
         cluster.power_on(down)
         await lose(cluster)
@@ -128,9 +137,20 @@ CHANGES = {
 STEPS = [LegState.REBUILDING, LegState.JOINING, LegState.BEHIND]
 
 
+async def reach(cluster: SimCluster, step: LegState) -> None:
+    """Waits until the second set of segment 0 has this state. The last two are brief."""
+    for _ in range(20_000):
+        change = data(cluster).change
+        state = None if change is None else change.legs[0].state
+        if state is step:
+            return
+        await asyncio.sleep(0.001 if state is LegState.JOINING else 0.01)
+    raise AssertionError(f"the layout change was never {step}")
+
+
 @pytest.mark.parametrize(
     ("change", "step"),
-    long_except([(each, step) for each in CHANGES for step in STEPS], ("wider", LegState.BEHIND)),
+    long_except([(each, step) for each in CHANGES for step in STEPS]),
 )
 def test_records_lost_during_a_layout_change(change: str, step: LegState) -> None:
     (old, old_legs), (new, legs) = CHANGES[change]
@@ -139,11 +159,7 @@ def test_records_lost_during_a_layout_change(change: str, step: LegState) -> Non
         await written(cluster, old, old_legs, head="h2", size_bytes=32 * MIB)
         writing(cluster, "h2", grains=32, pause_s=1.0)
         await cluster.start_job(requests.SetLayout(volume="v", layout=new, legs=legs))
-        async with asyncio.timeout(120):
-            while (now := data(cluster).change) is None or now.legs[0].state is not step:
-                await asyncio.sleep(
-                    0.001 if now and now.legs[0].state is LegState.JOINING else 0.01
-                )
+        await reach(cluster, step)
         await lose(cluster)
         assert not (await recover(cluster)).missing
         volume = cluster.state_of("v")
@@ -154,6 +170,8 @@ def test_records_lost_during_a_layout_change(change: str, step: LegState) -> Non
 
         await cluster.until("it is converted", 300, is_converted)
         assert len(cluster.state_of("v").journals) == (2 if legs else 0)
+        await asyncio.sleep(10)
+        assert features(cluster) == ({PARITY_FEATURE} if legs else set())
         await stop_writing(cluster)
         await verify(cluster)
 

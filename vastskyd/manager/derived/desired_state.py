@@ -4,7 +4,6 @@ from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.rules.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.migration import leg_to_drop
 from vastskyd.manager.rules.redundancy import is_condemned
-from vastskyd.manager.rules.scrub import rewrites_parity
 from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import has_rebooted, is_readable, may_have_suspects
@@ -254,7 +253,9 @@ def volume_spec(
             parity=segment.parity,
             copies=segment.copies,
             forced=is_forced and segment.parity is not None,
-            rewrite_parity=scrub is not None and rewrites_parity(scrub, segment),
+            rewrite_parity=scrub is not None
+            and scrub.rewrite_parity
+            and segment.parity is not None,
         )
         for segment in volume.active_segments()
     )

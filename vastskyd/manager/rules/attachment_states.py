@@ -226,10 +226,9 @@ def _replace_lost_journals(
         ):
             continue
         volume = context.put_segment(volume, _without_legs(context, journal))
-        volume = context.put_segment(volume, msgspec.structs.replace(segment, journal_lost=True))
         message = (
             f"volume {volume.name}: the journal of segment {segment.index} is lost and is replaced;"
-            " data that was being written there may be damaged"
+            " data that was being written there may be damaged: verify it, and scrub the volume"
         )
         context.event(Severity.ERROR, "leg-lost", volume.id, message)
     return volume

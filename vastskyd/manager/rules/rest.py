@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from vastskyd.manager.rules.attachment import FIRST_CONTACT_S
 from vastskyd.manager.rules.backup_schedule import has_backup_work
-from vastskyd.manager.rules.scrub import awaits_rewrite, is_scrub_due
+from vastskyd.manager.rules.scrub import is_scrub_due
 from vastskyd.manager.rules.snapshot_schedule import is_snapshot_due
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
@@ -81,8 +81,6 @@ class RestJudge:
         nodes: list[NodeId] = [] if volume.attachment is None else [volume.attachment.head]
         for segment in volume.active_segments():
             if segment.change or (segment.layout and not is_journal(segment.index)):
-                return None
-            if awaits_rewrite(segment):
                 return None
             copies = volume.copies_of(segment)
             if segment.in_doubt or segment.undecided_bytes or len(segment.legs) != copies:

@@ -38,8 +38,6 @@ WAIT_MAX_S = 3600.0
 TRIES_MAX = 3
 # The shortest time between a scrub that failed or skipped a segment, and the next.
 AGAIN_S = 86_400.0
-# The same, while the parity of a segment that has lost its journal is not rewritten.
-REWRITE_AGAIN_S = 600.0
 
 _DISKS_BUSY = "its disks are busy with rebuilds or other scrubs"
 _ADVICE = (
@@ -58,22 +56,11 @@ def begin_scrub(
     *,
     rewrite_parity: bool = False,
 ) -> Job:
+    """Only a user may ask for `rewrite_parity`: it makes wrong data look right."""
     job = context.start_job(JobKind.SCRUB, volume.id, volume.name, total_bytes=_length(volume))
     scrub = Scrub(job=job.id, epoch=attachment.epoch, rewrite_parity=rewrite_parity)
     _order_scrub(context, volume, scrub)
     return job
-
-
-def awaits_rewrite(segment: Segment) -> bool:
-    """Returns whether interrupted writes may have left rows whose parity is wrong."""
-    return segment.journal_lost and segment.parity is not None
-
-
-def rewrites_parity(scrub: Scrub, segment: Segment) -> bool:
-    """Returns whether the scrub recomputes this segment's parity now. That makes wrong data look
-    right, so it needs a user's request or a known cause."""
-    is_wanted = scrub.rewrite_parity or segment.journal_lost
-    return is_wanted and segment.parity is not None and segment.index == scrub.segment
 
 
 def _order_scrub(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
@@ -103,14 +90,10 @@ def is_scrub_due(context: PlanningContext, volume: Volume) -> bool:
 
 
 def _is_due(context: PlanningContext, volume: Volume) -> bool:
-    last = volume.scrubbed
-    if volume.journals and any(map(awaits_rewrite, volume.segments)):
-        skipped_s = last.ended_s if last is not None and last.skipped else 0.0
-        tried_s = max(volume.scrub_failed_s, skipped_s)
-        return not tried_s or context.wall_s >= tried_s + REWRITE_AGAIN_S
     interval_s = context.policy.scrub_interval_s
     if not interval_s:
         return False
+    last = volume.scrubbed
     last_s = volume.created_s if last is None else last.ended_s
     if last is not None and last.skipped:
         interval_s = min(interval_s, AGAIN_S)
@@ -241,9 +224,7 @@ def _record(context: PlanningContext, volume: Volume, scrub: Scrub, status: Scru
     segment = volume.segments[scrub.segment]
     report = _report_copies if segment.parity is None else _report_parity
     report(context, volume, segment, status)
-    known = msgspec.structs.replace(
-        segment, undecided_bytes=status.undecided_bytes, journal_lost=False
-    )
+    known = msgspec.structs.replace(segment, undecided_bytes=status.undecided_bytes)
     volume = context.put_segment(volume, known)
     found = msgspec.structs.replace(
         scrub,
@@ -404,11 +385,6 @@ def _mismatched(volume: Volume, size_bytes: int) -> str:
 def undecided(volume: Volume) -> str:
     """Describes differences that scrubs found and could not repair; empty if there are none."""
     size_bytes = sum(segment.undecided_bytes for segment in volume.segments)
-    if any(map(awaits_rewrite, volume.segments)):
-        return (
-            "a journal was lost, so some parity may be wrong; it is recomputed when the volume is"
-            " attached and all legs are in sync"
-        )
     if any(segment.parity and segment.undecided_bytes for segment in volume.segments):
         return _mismatched(volume, size_bytes)
     return f"of its copies, {_undecided(size_bytes)}: {_ADVICE}" if size_bytes else ""

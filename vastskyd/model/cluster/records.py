@@ -349,7 +349,6 @@ class Segment(SparseRecord):
         "map_bytes": 1,
         "parity": 2,
         "copies": 2,
-        "journal_lost": 2,
     }
 
     index: int
@@ -374,8 +373,6 @@ class Segment(SparseRecord):
     copies: int = 0
     """The number of copies of a journal, or of a mirrored segment in a volume with parity; 0 if it
     uses the volume's."""
-    journal_lost: bool = False
-    """A forced attach discarded the journal, and no scrub has rewritten the parity since."""
 
     def all_legs(self) -> tuple[Leg, ...]:
         """Returns the legs, including the second set during a layout change."""
