@@ -1,0 +1,503 @@
+"""Tests a head with a parity volume through power cuts, lost hosts and fencing."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from itertools import permutations
+
+import msgspec
+import pytest
+
+from tests.sim.cluster import LEG_TIMEOUT_S, POLICY, Shape, SimCluster
+from tests.sim.parity import create_parity, fill, hosts_of, parity_arrays
+from tests.sim.shapes import ROTATING, simulate
+from tests.tiers import long_except
+from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout, Role
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.state.reported_state import VolumeCondition
+from vastskyd.model.units import GRAIN_BYTES
+from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.kernel.array import DATA_GRAIN
+from vastskyd.simulator.kernel.disks import FakeMedia
+from vastskyd.simulator.kernel.parity import ParityArray
+
+GRAINS = 16
+PARITY_TIMEOUT_S = 6 * LEG_TIMEOUT_S
+# A rebuild lasts some seconds.
+SLOW = msgspec.structs.replace(POLICY, sync_rate_min_kib_s=1024, sync_rate_max_kib_s=1024)
+_HOSTS = {Layout.RAID5: 3, Layout.RAID6: 5}
+
+Body = Callable[[SimCluster], Awaitable[None]]
+
+
+def run(
+    body: Body,
+    seed: int = 0,
+    layout: Layout = Layout.RAID5,
+    hosts: int = 0,
+    faults: ScriptedFaults | None = None,
+) -> None:
+    """Runs `body` with the volume v, of which every second grain is written. Its head has a leg and
+    a copy of the journal, unless `body` moves it. The manager's host has neither."""
+    shape: Shape = {"m1": ((Role.MANAGER, Role.HEAD), 0)}
+    for number in range(1, (hosts or _HOSTS[layout]) + 1):
+        shape[f"n{number}"] = ((Role.STORAGE, Role.HEAD), 1)
+
+    async def prepared(cluster: SimCluster) -> None:
+        await create_parity(cluster, layout=layout, legs=_HOSTS[layout])
+        await cluster.attach("v", by_role(cluster)[0])
+        await fill(cluster, step=2)
+        await body(cluster)
+
+    simulate(prepared, lambda: SimCluster(seed, shape, faults, policy=SLOW, hardware=ROTATING))
+
+
+def by_role(cluster: SimCluster) -> list[str]:
+    """Returns the hosts of the legs, first those that also have a copy of the journal."""
+    volume = cluster.state_of("v")
+    journal = hosts_of(cluster, volume.journals[0])
+    return sorted(hosts_of(cluster, volume.segments[0]), key=lambda host: host not in journal)
+
+
+class Writers:
+    """Writes the even grains concurrently, so that the odd ones must stay zero."""
+
+    def __init__(self, cluster: SimCluster) -> None:
+        self._cluster, self._head = cluster, cluster.attached_on("v")
+        self.errors = 0
+        self._stopping = False
+        self._tasks = [cluster.spawn(self._write(grain)) for grain in range(0, GRAINS, 2)]
+
+    async def _write(self, grain: int) -> None:
+        while not self._stopping:
+            if not await self._cluster.checker.write(self._head, "v", grain):
+                self.errors += 1
+                return
+            await asyncio.sleep(0.5)
+
+    async def stop(self) -> None:
+        self._stopping = True
+        await asyncio.wait(self._tasks)
+
+    async def progress(self, within_s: float = 60) -> None:
+        checker = self._cluster.checker
+        goal = checker.acknowledged + 2 * len(self._tasks)
+        await self._cluster.until("writes continue", within_s, lambda: checker.acknowledged >= goal)
+
+
+async def cut_in_a_write(cluster: SimCluster, head: str) -> None:
+    """Cuts the head's power while rows are on some legs only: one of them is slow."""
+    media = cluster.world.hosts[by_role(cluster)[-1]].media[0]
+    media.slow_s = 0.3
+    writers = Writers(cluster)
+    await asyncio.sleep(cluster.world.rng("cut").uniform(0.05, 2))
+    cluster.world.power_cut(head)
+    media.slow_s = 0
+    await writers.stop()
+
+
+def array_of(cluster: SimCluster, head: str) -> ParityArray:
+    (array,) = parity_arrays(cluster, head)
+    return array
+
+
+def locate(cluster: SimCluster, leg: ExtentId) -> tuple[FakeMedia, int]:
+    """Returns the leg's disk, and the grain of its first row."""
+    extent = cluster.state().extents[leg]
+    media = cluster.world.hosts[cluster.state().disks[extent.disk].node].media[0]
+    return media, extent.offset_bytes // GRAIN_BYTES + DATA_GRAIN
+
+
+def refuse_data(cluster: SimCluster, host: str) -> FakeMedia:
+    """Makes the host's disk refuse writes to the rows of its leg."""
+    segment = cluster.state_of("v").segments[0]
+    media, first = locate(cluster, segment.legs[hosts_of(cluster, segment).index(host)].extent)
+    media.unwritable |= dict.fromkeys(range(first, first + 6))
+    return media
+
+
+async def verify(cluster: SimCluster) -> None:
+    """Waits for full redundancy, and checks the data and the parity."""
+    await cluster.until("redundant", 300, cluster.redundant)
+    await cluster.checker.read_all(cluster.attached_on("v"), "v")
+    assert not await scrub(cluster)
+
+
+async def scrub(cluster: SimCluster, *, rewrite_parity: bool = False) -> int:
+    """Returns how many bytes have wrong parity afterwards."""
+    job = await cluster.do(requests.ScrubVolume(volume="v", rewrite_parity=rewrite_parity), 300)
+    assert job.done_bytes == job.total_bytes > 0, job
+    return sum(segment.undecided_bytes for segment in cluster.state_of("v").segments)
+
+
+async def without(cluster: SimCluster, *hosts: str) -> None:
+    """Cuts the hosts' power, and waits until their legs have left the in-sync set."""
+    left = len(cluster.state_of("v").segments[0].in_sync()) - len(hosts)
+    for host in hosts:
+        cluster.world.power_cut(host)
+    await cluster.until(
+        "dropped", 60, lambda: len(cluster.state_of("v").segments[0].in_sync()) == left
+    )
+
+
+async def fail_over(cluster: SimCluster, head: str = "m1") -> None:
+    await cluster.do(requests.FailoverVolume(volume="v", head=head))
+    await cluster.checker.read_all(head, "v")
+
+
+@pytest.mark.parametrize("layout", long_except(_HOSTS))
+def test_a_detach_stops_the_journal_and_keeps_all_legs(layout: Layout) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head = cluster.attached_on("v")
+        await cluster.detach()
+        await cluster.until("no devices", 5, lambda: not cluster.stacks(head))
+        await cluster.attach("v", "m1")
+        await verify(cluster)
+        assert "leg-lost" not in await cluster.events()
+
+    run(body, layout=layout)
+
+
+CUTS = [(layout, seed) for layout in _HOSTS for seed in range(8)]
+
+
+@pytest.mark.parametrize(("layout", "seed"), long_except(CUTS, (Layout.RAID5, 1)))
+def test_power_cut_of_a_head_with_a_leg_and_a_journal_copy(layout: Layout, seed: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head = cluster.attached_on("v")
+        if seed:
+            await cut_in_a_write(cluster, head)
+        else:
+            cluster.world.power_cut(head)
+        await fail_over(cluster)
+        cluster.power_on(head)
+        await verify(cluster)
+
+    run(body, seed, layout)
+
+
+@pytest.mark.parametrize(("layout", "seed"), long_except(CUTS))
+def test_power_cut_during_a_rebuild(layout: Layout, seed: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, *_, other = by_role(cluster)
+        await without(cluster, other)
+        cluster.power_on(other)
+        await cluster.until("rebuilding", 60, lambda: array_of(cluster, head).window)
+        await cut_in_a_write(cluster, head)
+        assert len(cluster.state_of("v").segments[0].in_sync()) < _HOSTS[layout]
+        if layout is Layout.RAID5:  # its leg is needed
+            await asyncio.sleep(30)
+            cluster.power_on(head)
+        await fail_over(cluster)
+        cluster.power_on(head)
+        await verify(cluster)
+
+    run(body, seed, layout)
+
+
+@pytest.mark.parametrize("seed", long_except(range(4)))
+def test_power_cut_during_the_replay(seed: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, second, slow = by_role(cluster)
+        await cut_in_a_write(cluster, head)
+        cluster.world.hosts[slow].media[0].slow_s = 0.3
+        await cluster.start_job(requests.FailoverVolume(volume="v", head=second))
+        await cluster.until("replaying", 60, lambda: parity_arrays(cluster, second))
+        await asyncio.sleep(0.1 * seed)
+        assert not array_of(cluster, second).running
+        cluster.world.power_cut(second)
+        cluster.world.hosts[slow].media[0].slow_s = 0
+        cluster.power_on(second)
+        await cluster.until("attached", 120, lambda: cluster.attached_on("v") == second)
+        await cluster.checker.read_all(second, "v")
+        cluster.power_on(head)
+        await verify(cluster)
+
+    run(body, seed)
+
+
+@pytest.mark.parametrize("returns", long_except((False, True)))
+@pytest.mark.parametrize("seed", long_except(range(1, 4)))
+def test_a_leg_fails_during_the_replay(seed: int, returns: bool) -> None:
+    """md ignores the errors of the replay's writes. If the leg `returns`, it is indispensable."""
+
+    async def body(cluster: SimCluster) -> None:
+        head, _, slow = by_role(cluster)
+        await cut_in_a_write(cluster, head)
+        if not returns:
+            cluster.world.power_on(head)  # its vastskyd starts after the failover
+        cluster.world.hosts[slow].media[0].slow_s = 0.3
+        await cluster.start_job(requests.FailoverVolume(volume="v", head="m1"))
+        cluster.world.start_again(head)
+        await cluster.until("replaying", 60, lambda: parity_arrays(cluster, "m1"))
+        array = array_of(cluster, "m1")
+        assert not array.running
+        assert len(array.members) == (2 if returns else 3)
+        cluster.world.power_cut(slow)
+        cluster.world.hosts[slow].media[0].slow_s = 0
+        if returns:
+            await asyncio.sleep(PARITY_TIMEOUT_S + 20)
+            cluster.power_on(slow)
+        await cluster.until("attached", 55, lambda: cluster.attached_on("v"))
+        await cluster.checker.read_all("m1", "v")
+        cluster.power_on(head, slow)
+        await verify(cluster)
+
+    run(body, seed)
+
+
+@pytest.mark.long
+def test_a_rebuilt_leg_counts_although_the_manager_has_not_recorded_it() -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, _, other = by_role(cluster)
+        await without(cluster, other)
+        cluster.power_on(other)
+        await cluster.until("rebuilding", 60, lambda: array_of(cluster, head).window)
+        cluster.world.network.cut_control("m1", head)
+        await cluster.until("rebuilt", 60, lambda: not array_of(cluster, head).degraded())
+        refuse_data(cluster, head)
+        await fill(cluster)
+        assert array_of(cluster, head).degraded()
+        cluster.world.power_cut(head)
+        cluster.world.heal()
+        await fail_over(cluster)
+
+    run(body)
+
+
+@pytest.mark.long
+def test_a_leg_that_returns_within_the_longer_timeout_is_kept() -> None:
+    async def body(cluster: SimCluster) -> None:
+        writers, segment = Writers(cluster), cluster.state_of("v").segments[0]
+        cluster.world.partition(by_role(cluster)[-1])
+        await asyncio.sleep(PARITY_TIMEOUT_S - 4)
+        cluster.world.heal()
+        await writers.progress()
+        await writers.stop()
+        assert cluster.state_of("v").segments[0] == segment
+
+    run(body)
+
+
+ORDERS = [(Layout.RAID5, order) for order in permutations(range(3), 2)]
+ORDERS += [(Layout.RAID6, order) for order in ((0, 1, 4), (4, 0, 1))]
+ABSENCES = [(layout, order, apart_s) for layout, order in ORDERS for apart_s in (0, 30)]
+
+
+@pytest.mark.parametrize(
+    ("layout", "order", "apart_s"), long_except(ABSENCES, (Layout.RAID5, (2, 0), 0))
+)
+@pytest.mark.parametrize("first_back", long_except((0, -1), 0))
+def test_io_waits_while_too_many_hosts_are_down(
+    layout: Layout, order: tuple[int, ...], apart_s: float, first_back: int
+) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.detach()
+        await cluster.attach("v", "m1")
+        hosts = [by_role(cluster)[number] for number in order]
+        writers = Writers(cluster)
+        for host in hosts:
+            cluster.world.power_cut(host)
+            await asyncio.sleep(apart_s)
+        await asyncio.sleep(1)
+        acknowledged = cluster.checker.acknowledged
+        await asyncio.sleep(2 * PARITY_TIMEOUT_S)
+        assert cluster.checker.acknowledged == acknowledged
+        cluster.power_on(hosts[first_back])
+        if first_back == 0 and apart_s:  # its leg was dropped, and is stale
+            await asyncio.sleep(20)
+            assert cluster.checker.acknowledged == acknowledged
+        elif layout is Layout.RAID5:
+            await writers.progress()
+        cluster.power_on(*hosts)
+        await writers.progress()
+        await writers.stop()
+        assert not writers.errors
+        await verify(cluster)
+
+    run(body, layout=layout)
+
+
+@pytest.mark.parametrize("seed", long_except(range(4)))
+def test_a_stale_leg_makes_the_new_head_wait_for_another(seed: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, _, stale = by_role(cluster)
+        world, writers = cluster.world, Writers(cluster)
+        world.network.cut_control("m1", head)
+        for network in range(len(world.hosts[head].addresses)):
+            world.network.cut_data(head, stale, network)
+        await cluster.until("dropped", 60, lambda: array_of(cluster, head).degraded())
+        await writers.progress()
+        world.power_cut(head)
+        await writers.stop()
+        world.heal()
+        assert len(cluster.state_of("v").segments[0].in_sync()) == 3
+        job = await cluster.start_job(requests.FailoverVolume(volume="v", head="m1"))
+        await asyncio.sleep(30)
+        assert not cluster.attached_on("v")
+        assert f"are up to date; waiting for {head}" in (await reported(cluster, "m1"))[1]
+        cluster.power_on(head)
+        assert not (await cluster.job(job)).error_code
+        await verify(cluster)
+
+    run(body, seed)
+
+
+async def reported(cluster: SimCluster, head: str) -> tuple[str, str]:
+    """Returns the volume's state and message, as its head shows them."""
+    (local,) = cluster.members[head].local_volumes()
+    return local.state, local.message
+
+
+@pytest.mark.parametrize("after_s", long_except((0, 10, 17, 18, 19, 21, 25)))
+def test_the_old_head_lives_and_drops_a_leg_while_it_is_fenced(after_s: float) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, _, dropped = by_role(cluster)
+        world, writers = cluster.world, Writers(cluster)
+        for network in range(len(world.hosts[head].addresses)):
+            world.network.cut_data(head, dropped, network)
+        await asyncio.sleep(after_s)
+        await cluster.do(requests.FailoverVolume(volume="v", head="m1"))
+        await writers.stop()
+        await cluster.until("the old head has stopped", 30, lambda: not cluster.stacks(head))
+        world.heal()
+        await verify(cluster)
+
+    run(body)
+
+
+def test_a_head_that_stops_by_force_records_no_failures() -> None:
+    """The legs still accept writes, as when a host shuts down."""
+
+    async def body(cluster: SimCluster) -> None:
+        head, _, gone = by_role(cluster)
+        world, writers = cluster.world, Writers(cluster)
+        world.kill_daemon(head, down_s=600)
+        world.power_cut(gone)
+        await asyncio.sleep(10)
+        ports, began_s = world.ports(head), world.now_s()
+        await HeadShutdown(ports.kernel, ports.clock).run()
+        assert world.now_s() - began_s < GENTLY_S
+        assert not parity_arrays(cluster, head)
+        await writers.stop()
+        world.power_cut(head)
+        cluster.power_on(head, gone)
+        await cluster.until("assembled", 60, lambda: cluster.checker.write(head, "v", 0))
+        await verify(cluster)
+        assert "leg-lost" not in await cluster.events()
+
+    run(body)
+
+
+@pytest.mark.parametrize("pool", long_except((False, True)))
+@pytest.mark.parametrize("gone", [(1,), (2,), (1, 2)])
+def test_detach_while_hosts_are_down(gone: tuple[int, ...], pool: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        if pool:
+            await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+        hosts = [by_role(cluster)[number] for number in gone]
+        for host in hosts:
+            cluster.world.power_cut(host)
+        await cluster.detach()
+        cluster.power_on(*hosts)
+        await asyncio.sleep(5)
+        await cluster.attach("v", "m1")
+        await verify(cluster)
+
+    run(body)
+
+
+@pytest.mark.parametrize("layout", long_except(_HOSTS))
+def test_own_disk_refuses_a_write_without_redundancy(layout: Layout) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, *others = by_role(cluster)
+        gone = others[-1:] if layout is Layout.RAID5 else others[-2:]
+        await without(cluster, *gone)
+        media, volume = refuse_data(cluster, head), cluster.state_of("v")
+        writers = Writers(cluster)
+        await cluster.until("a write fails", 10, lambda: writers.errors)
+        await writers.stop()
+        await asyncio.sleep(10)
+        assert (await reported(cluster, head))[0] == VolumeCondition.FAILED
+        assert cluster.state_of("v").segments[0].in_sync() == volume.segments[0].in_sync()
+        media.unwritable.clear()
+        await cluster.detach()
+        await cluster.attach("v", head)
+        await cluster.checker.read_all(head, "v")
+        cluster.power_on(*gone)
+        await verify(cluster)
+
+    run(body, layout=layout)
+
+
+@pytest.mark.parametrize("point", long_except(("window", "md.add.done")))
+def test_a_rebuild_survives_the_death_of_vastskyd(point: str) -> None:
+    faults = ScriptedFaults({})
+
+    async def body(cluster: SimCluster) -> None:
+        head, _, other = by_role(cluster)
+        await without(cluster, other)
+        writers = Writers(cluster)
+        faults.script[head, point, 1] = Fault(FaultKind.CRASH)
+        cluster.power_on(other)
+        if point == "window":
+            await cluster.until("rebuilding", 60, lambda: array_of(cluster, head).window)
+            cluster.world.kill_daemon(head, down_s=20)
+            await writers.progress(within_s=10)
+        await cluster.until("redundant", 120, cluster.redundant)
+        assert point == "window" or faults.passed[head, point]
+        await writers.stop()
+        assert not writers.errors
+        await verify(cluster)
+
+    run(body, faults=faults)
+
+
+@pytest.mark.parametrize("seed", long_except(range(4)))
+def test_a_pool_on_parity_survives_a_power_cut(seed: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head = cluster.attached_on("v")
+        await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+        assert len(cluster.state_of("v").journals) > 1
+        await cut_in_a_write(cluster, head)
+        await fail_over(cluster)
+        cluster.power_on(head)
+        await verify(cluster)
+
+    run(body, seed)
+
+
+def test_a_scrub_rewrites_parity_only_on_request() -> None:
+    async def body(cluster: SimCluster) -> None:
+        media, first = locate(cluster, cluster.state_of("v").segments[0].legs[0].extent)
+        media.data[first + 3] = 12345
+        assert await scrub(cluster)
+        assert await scrub(cluster)
+        assert not await scrub(cluster, rewrite_parity=True)
+        assert not await scrub(cluster)
+
+    run(body)
+
+
+@pytest.mark.parametrize("seed", long_except(range(5)))
+def test_a_copy_that_restarts_on_torn_rows_gets_right_parity(seed: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head = cluster.attached_on("v")
+        job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.RAID5, legs=5))
+        await cluster.until(
+            "copying", 60, lambda: sum(each.writable for each in parity_arrays(cluster, head)) == 2
+        )
+        change = cluster.state_of("v").segments[0].change
+        assert change is not None
+        cluster.world.power_cut(head)
+        media, first = locate(cluster, change.legs[seed].extent)
+        media.data[first + 1] = 12345
+        cluster.power_on(head)
+        assert not (await cluster.job(job)).error_code
+        assert cluster.state_of("v").segments[0].in_sync() == tuple(e.extent for e in change.legs)
+        await verify(cluster)
+        arrays = await cluster.world.ports(head).kernel.md.arrays()
+        assert sorted(array.level for array in arrays) == [1, 5]
+
+    run(body, seed, hosts=5)
