@@ -232,8 +232,9 @@ def test_a_leg_fails_during_the_replay(seed: int, returns: bool) -> None:
         cluster.world.start_again(head)
         await cluster.until("replaying", 60, lambda: parity_arrays(cluster, "m1"))
         array = array_of(cluster, "m1")
+        await cluster.until("bound", 5, lambda: len(array.members) == (2 if returns else 3))
+        await asyncio.sleep(0.3)
         assert not array.running
-        assert len(array.members) == (2 if returns else 3)
         cluster.world.power_cut(slow)
         cluster.world.hosts[slow].media[0].slow_s = 0
         if returns:

@@ -38,6 +38,7 @@ from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
 from vastskyd.model.cluster.object_services import GatewayReport
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import LegName, PoolName
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
@@ -58,6 +59,8 @@ DEAD_AFTER_S = 6.0
 _TICK_S = 1.0
 # Clocks are rounded, and a pause of zero would repeat the pass at once.
 _REST_MIN_S = 0.01
+# Journals are small, and a failover waits for their resync.
+_JOURNAL_RATES_KIB_S = (200_000, 200_000)
 
 
 class _Act(msgspec.Struct, frozen=True):
@@ -198,6 +201,7 @@ class HeadRole:
             settled is not None
             and settled.desired is desired
             and settled.observed is observed
+            and settled.report.lacks_parity is not self._kernel.md.supports_parity()
             and self._rests
         ):
             self._settled = settled
@@ -267,6 +271,7 @@ class HeadRole:
             missing_packages=self._server.missing_packages,
             allowed_units=self._server.allowed_units,
             networks=self._server.networks,
+            lacks_parity=not self._kernel.md.supports_parity(),
         )
 
     @property
@@ -470,10 +475,14 @@ class HeadRole:
             self._begin(volume, actions, revision)
 
     async def _set_rates(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
-        rate = (desired.sync_rate_min_kib_s, desired.sync_rate_max_kib_s)
-        arrays = {array.device for array in observed.arrays.values() if array.running}
+        usual = (desired.sync_rate_min_kib_s, desired.sync_rate_max_kib_s)
+        arrays = {
+            array.device: _JOURNAL_RATES_KIB_S if is_journal(number) else usual
+            for (_, number), array in observed.arrays.items()
+            if array.running
+        }
         self._rates = {device: r for device, r in self._rates.items() if device in arrays}
-        for device in sorted(arrays):
+        for device, rate in sorted(arrays.items()):
             if self._rates.get(device) != rate:
                 await self._kernel.md.set_sync_rate(device, *rate)
                 self._rates[device] = rate

@@ -28,7 +28,7 @@ from vastskyd.head.planning.layout_changes import (
 )
 from vastskyd.head.planning.layouts.array_legs import is_complete
 from vastskyd.head.planning.layouts.contract import Draft
-from vastskyd.head.planning.layouts.parity import open_journals
+from vastskyd.head.planning.layouts.parity import is_starting, open_journals
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.leg_paths import choose_path, connect, is_spare
 from vastskyd.head.planning.observed import (
@@ -47,7 +47,7 @@ from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
 from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
 from vastskyd.ports.devicemapper import LinearTarget
-from vastskyd.ports.md import MdArray, MemberState
+from vastskyd.ports.md import MemberState
 
 
 class Plan(msgspec.Struct, frozen=True):
@@ -262,7 +262,7 @@ def _reach_legs(draft: Draft, segment: ObservedSegment, *, only_queueing: bool =
             action = connect(spec, leg, observed, index)
             draft.actions += [] if action is None else [action]
             continue
-        if seen is not None and _is_failed_member(segment.array, seen, observed):
+        if seen is not None and _is_failed_member(segment, seen, observed):
             continue  # it stays without queueing until md has removed it
         broken = leg.extent in draft.failures and draft.failures[leg.extent].broken
         if not broken and (
@@ -272,8 +272,12 @@ def _reach_legs(draft: Draft, segment: ObservedSegment, *, only_queueing: bool =
             draft.actions.append(SetUpMultipath(name, (path.device,), leg.length_bytes))
 
 
-def _is_failed_member(array: MdArray | None, seen: ObservedLeg, observed: ObservedDevices) -> bool:
-    device = kernel_name(seen.device)
+def _is_failed_member(
+    segment: ObservedSegment, seen: ObservedLeg, observed: ObservedDevices
+) -> bool:
+    array, device = segment.array, kernel_name(seen.device)
+    if segment.spec.parity is not None and is_starting(observed.array_with(seen)):
+        return not seen.queues_io  # it may have missed a part of the replay
     if array is None or device not in array.members:
         return False
     faulty = array.members[device] is MemberState.FAULTY

@@ -144,6 +144,8 @@ def plan_change(draft: Draft, segment: ObservedSegment, target: Target | None) -
             _release(draft, segment.spec)
             draft.actions += left
     elif target is not None:
+        if target.segment.array is not None and not journal_answers(draft, target.segment):
+            return  # until a leg of that journal has been dropped, or the change given up
         if copy is not None and copy.status.target:
             _watch(draft, segment.spec, target, copy, device)
         else:

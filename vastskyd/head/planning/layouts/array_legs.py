@@ -151,9 +151,8 @@ def legs_to_start(
         why = f"; {stale_leg_advice(spec.name, suspect.values(), head)}"
     else:
         return there
-    draft.wait(
-        f"segment {segment.spec.index}: {len(there)} of {len(committed)} in-sync legs are"
-        f" connected{why}"
+    draft.wait_for(
+        segment.spec, f"{len(there)} of {len(committed)} in-sync legs are connected{why}"
     )
     return None
 
@@ -167,16 +166,17 @@ def _is_near(draft: Draft, leg: LegSpec) -> bool:
 def is_complete(draft: Draft, segment: ObservedSegment) -> bool:
     """Returns whether the manager's records allow the first write to the assembled segment."""
     if not segment.spec.initialised:
-        draft.wait(f"segment {segment.spec.index}: its creation is being recorded")
+        draft.wait_for(segment.spec, "its creation is being recorded")
         return False
     # Require all legs of the set, not a quorum: missing legs may hold other writes, and must leave
     # the set before the first new write.
     committed = segment.in_state(LegState.IN_SYNC, LegState.JOINING)
     there = [extent for extent in committed if extent in segment.active()]
     if len(there) < len(committed):
-        draft.wait(
-            f"segment {segment.spec.index}: waiting for the manager to record that it "
-            f"continues with {len(there)} of {len(committed)} in-sync legs"
+        draft.wait_for(
+            segment.spec,
+            f"waiting for the manager to record that it continues with {len(there)} of"
+            f" {len(committed)} in-sync legs",
         )
         return False
     return True

@@ -8,7 +8,7 @@ import msgspec
 
 from vastskyd.head.planning.actions import Action, Connect, DeviceAction, Disconnect, UnmapLeg
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedSegment
-from vastskyd.model.cluster.parity import Parity
+from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
 
@@ -33,6 +33,15 @@ class Draft:
 
     def wait(self, reason: str) -> None:
         self.waits_for = self.waits_for or reason
+
+    def wait_for(self, segment: SegmentSpec, reason: str) -> None:
+        """Names the segment or journal. The volume never waits for a layout change's journal."""
+        if not is_journal(segment.index):
+            self.wait(f"segment {segment.index}: {reason}")
+        elif not self.waits_for:
+            for each in self.spec.segments:
+                if each.parity is not None and each.parity.journal == segment.index:
+                    self.wait(f"the journal of segment {each.index}: {reason}")
 
     def only_connects(self) -> bool:
         """Returns whether all planned actions run in the background."""

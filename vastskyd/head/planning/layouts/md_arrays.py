@@ -69,7 +69,7 @@ class MdLayout(SegmentLayout):
         fails counts as out even before md can be told.
         """
         array, observed = segment.array, draft.observed
-        if array is None or array.broken:
+        if array is None:
             return
         wanted = {leg.extent: leg for leg in segment.spec.legs}
         members, without_io = observed.members(array), observed.members_without_io(array)

@@ -3,7 +3,7 @@
 The journal is a raid1 segment of its own. It starts before the parity array and stops after it.
 """
 
-from vastskyd.head.planning.actions import MakeWritable
+from vastskyd.head.planning.actions import MakeWritable, StopArray, StopQueueing
 from vastskyd.head.planning.layouts.array_legs import is_complete, legs_to_rebuild, legs_to_start
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.layouts.md_arrays import (
@@ -29,11 +29,37 @@ from vastskyd.ports.md import MdArray
 class ParityLayout(MdLayout):
     with_parity = True
 
+    def drop_legs(self, draft: Draft, segment: ObservedSegment) -> None:
+        if segment.array is not None and not (segment.array.read_only or segment.array.broken):
+            super().drop_legs(draft, segment)
+
+    def build(self, draft: Draft, segment: ObservedSegment) -> None:
+        """Starts again if a leg fails before the array is writable. md ignores write errors of the
+        replay (drivers/md/raid5-cache.c, r5l_recovery_replay_one_stripe), and the journal keeps its
+        entries until then."""
+        observed = draft.observed
+        array = observed.array(draft.spec.id, segment.spec)
+        if array is not None and is_starting(array):
+            failed = [
+                leg
+                for leg in observed.members(array)
+                if not leg.queues_io
+                or (leg.name.extent in draft.failures and not observed.works(leg))
+            ]
+            if failed:
+                draft.actions += [StopQueueing(leg.name) for leg in failed if leg.queues_io]
+                draft.actions.append(StopArray(array.device))
+                return
+        super().build(draft, segment)
+
     def start(self, draft: Draft, segment: ObservedSegment) -> None:
         spec, parity = segment.spec, _parity(segment)
         journal = draft.journals[parity.journal].array
-        if journal is None or journal.read_only or not journal_answers(draft, segment):
-            draft.wait(f"segment {spec.index}: its journal is not ready yet")
+        # After a crash, an entry may be on only one copy of the journal. If its replay were
+        # interrupted before the resync, the other copies could not repair the torn row.
+        is_ready = journal is not None and not journal.read_only and journal.sync_action == "idle"
+        if journal is None or not is_ready or not journal_answers(draft, segment):
+            draft.wait_for(spec, "its journal is not ready yet")
             return
         connected = _connected_legs(draft, segment)
         in_set = segment.in_state(*segment.assembled_states())
@@ -42,8 +68,11 @@ class ParityLayout(MdLayout):
         )
         # Patiently, since a leg that returns later is rebuilt whole.
         there = legs_to_start(draft, segment, patient=True, others=len(others))
-        if there is None:
+        if there is None or any(
+            not leg.queues_io and leg.name.extent not in draft.failures for leg in there
+        ):
             return
+        there = tuple(leg for leg in there if leg.queues_io)
         start = (draft.spec.id, spec.index, parity, _devices(there), journal.device)
         if spec.initialised:
             absent = set(segment.in_state(LegState.IN_SYNC, LegState.JOINING)) - connected.keys()
@@ -68,10 +97,15 @@ class ParityLayout(MdLayout):
         (drivers/md/raid5.c, raid5_error). So a quorum must work now. While too many legs are
         unreachable, all of them stay, and I/O resumes with whichever returns first."""
         parity = _parity(segment)
-        if extent in segment.in_state(LegState.IN_SYNC, LegState.JOINING):
+        if extent in segment.active():
             rest = [other for other in segment.working() if other != extent]
             return may_acknowledge(segment.in_state(LegState.IN_SYNC), (), rest, parity)
         return sum(other != extent for other in segment.active()) >= parity.data_legs
+
+
+def is_starting(array: MdArray | None) -> bool:
+    """Returns whether the array exists, but has not become writable yet."""
+    return array is not None and (array.read_only or not array.running)
 
 
 def _parity(segment: ObservedSegment) -> Parity:
@@ -88,7 +122,8 @@ def _connected_legs(draft: Draft, segment: ObservedSegment) -> dict[ExtentId, Ob
     return {
         leg.extent: seen
         for leg in segment.spec.legs
-        if (seen := observed.legs.get(leg.extent)) is not None and observed.works(seen)
+        if (seen := observed.legs.get(leg.extent)) is not None
+        if seen.queues_io and observed.works(seen)
     }
 
 
