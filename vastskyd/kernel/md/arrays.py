@@ -205,6 +205,8 @@ class LinuxMd:
         directory = attributes.directory(sysfs.kernel_name(device))
         if sysfs.attribute(directory / "array_state") not in attributes.READ_ONLY:
             return
+        if attributes.journal_of(os.path.basename(device)):
+            await self._scrub("sync", f"limit the sync of {device}", device, parity.confine)
         delay = str(SAFE_MODE_DELAY_S)
         await self._write(device, directory / "safe_mode_delay", delay, "set safe_mode_delay of")
         await self._write(device, directory / "array_state", "active", "make writable")

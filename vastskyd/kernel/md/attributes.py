@@ -99,12 +99,13 @@ def _with_parity(found: MdArray, array: str, journal: str) -> MdArray:
     # md shows "recover" for a moment after any failure (drivers/md/md.c, md_error).
     rebuilds = not {MemberState.SPARE, MemberState.RECOVERING}.isdisjoint(found.members.values())
     syncs = rebuilds if found.sync_action == "recover" else found.sync_action not in windows.NO_SYNC
+    waits = syncs or not (found.read_only or windows.is_at_rest(md))
     state = sysfs.attribute(member_directory(array, journal) / "state") or ""
     return msgspec.structs.replace(
         found,
         # array_state shows "broken" only while the array is clean.
         broken="faulty" in state.split(",") or spare_redundancy(array) < 0,
-        paused=(syncs or not windows.is_at_rest(md)) and not windows.is_moving(array),
+        paused=waits and not windows.is_moving(array),
     )
 
 

@@ -88,7 +88,6 @@ def allocate(array: str) -> None:
 def start(array: str, legs: tuple[str, ...], journal: str) -> None:
     """Starts an allocated array read-only, which replays its journal."""
     md = attributes.directory(array)
-    windows.confine(md)
     for device in (journal, *legs):  # the journal first: it is part of the array's identity
         sysfs.write_attribute(md / "new_dev", sysfs.device_number(device))
     sysfs.write_attribute(md / "array_state", "readonly")
@@ -116,7 +115,7 @@ def add(array: str, leg: str) -> None:
     md = attributes.directory(array)
     sysfs.write_attribute(md / "sync_action", "frozen")
     try:
-        _confine(md)
+        confine(array)
         if sysfs.attribute(md / "resync_start") != "none":
             sysfs.write_attribute(md / "resync_start", "none")
         add_leg.add_new(array, leg)
@@ -143,7 +142,7 @@ def is_scrubbing(array: str, action: str) -> bool:
 def start_scrub(array: str, action: str) -> None:
     """Starts a paused check or repair. No window may be held."""
     md = attributes.directory(array)
-    _confine(md)
+    confine(array)
     windows.forget_completion(md)
     sysfs.write_attribute(md / "sync_action", action)
 
@@ -155,13 +154,13 @@ def stop_scrub(array: str) -> None:
         windows.forget_completion(md)
 
 
-def _confine(md: Path) -> None:
-    """md counts as syncing for a moment whenever it looks for work."""
+def confine(array: str) -> None:
+    """Makes the next sync start paused. md is busy for a moment whenever it looks for work."""
     for _ in range(_CONFINE_TRIES):
-        if windows.confine(md):
+        if windows.confine(attributes.directory(array)):
             return
         time.sleep(_CONFINE_RETRY_S)
-    raise BusyError(f"md is syncing {md.parent.name}")
+    raise BusyError(f"md is syncing {array}")
 
 
 def _expect_unused(devices: tuple[str, ...]) -> None:
