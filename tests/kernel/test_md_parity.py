@@ -36,7 +36,8 @@ def chosen(members: str, *, force: bool) -> str | None:
     except ConflictError:
         return None
     assert start.state.journal == start.journal_number == 3
-    return "".join(start.legs) + ("" if start.state.resync_from is None else " resync")
+    resync = "" if start.state.resync_from is None else " resync"
+    return "".join(start.legs) + resync + ("" if start.replays else " blank")
 
 
 @pytest.mark.parametrize(
@@ -49,13 +50,14 @@ def chosen(members: str, *, force: bool) -> str | None:
         pytest.param("a 8 abj, b 8 bcj, c 8 bcj, j 8 bcj", "bc", "bc", id="two histories"),
         pytest.param("a 3 abcj, b 8 abcj, j 8 abcj", None, None, id="number reused"),
         pytest.param("A 8 abcj, b 8 abcj, j 8 abcj", None, None, id="rebuilding"),
-        pytest.param("a 8 abcj, b 8 abcj, j 6 abcj", None, None, id="stale journal"),
+        pytest.param("a 8 abcj, b 8 abcj, j 6 abcj", None, "ab blank", id="stale journal"),
         pytest.param("a 3 abcj, b 6 bcj, c 9 c, j 8 cj", None, "bc", id="broken"),
         pytest.param("A 7 acj, b 6 abcj, c 7 acj, j 7 acj", None, "bc", id="broken in a rebuild"),
         pytest.param("a 6 abcj, b 6 abcj, c 6 abcj, j 9 j", None, "abc resync", id="all failed"),
         pytest.param("a 9 abc, b 9 abc, c 9 abc, j 6 abcj", "abc resync", "abc resync", id="log"),
         pytest.param("a 9 abc, b 9 abc, j 6 abcj", None, "ab", id="log and leg"),
-        pytest.param("a 7 abcj, b 7 abcj, c 7 abcj", "abc resync", "abc resync", id="blank"),
+        pytest.param("a 7 abcj, b 7 abcj", "ab blank", "ab blank", id="blank"),
+        pytest.param("a 8 abcj, b 8 abcj, c 8 abcj, j 6 abcj", None, "abc resync blank", id="old"),
         pytest.param("j 7 abcj", None, None, id="no leg"),
     ],
 )

@@ -129,10 +129,11 @@ class Md(Protocol):
         undo later writes.
 
         `force` restores an array that was `broken` by too many failed legs, from the legs that it
-        last worked with. That is safe if `legs` has the whole committed set. It has no effect on
-        other arrays, so it does not admit their stale legs.
+        last worked with. That is safe if `legs` has the whole committed set, and admits no other
+        stale legs. It also formats a journal that is known to be stale, and accepts one that had
+        failed although legs are missing.
 
-        If the array was broken or its journal blank, and it has all its legs, it recomputes its
+        If the array was broken or its journal formatted, and it has all its legs, it recomputes its
         parity: once writable, it has a `paused` resync.
         """
 

@@ -67,7 +67,7 @@ def prepare_members(
     if log is None and any(blocks[journal]):
         raise ConflictError(f"the journal of array {name} is damaged, or belongs to another array")
     start = parity_members.choose(name, members, log, force=force)
-    if log is None:
+    if not start.replays:
         shared = superblock.with_state(blocks[start.legs[0]], start.state)
         _format_journal(journal, shared, start.journal_number)
     else:

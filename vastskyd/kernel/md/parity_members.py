@@ -21,11 +21,12 @@ from vastskyd.model.errors import ConflictError
 
 class Start(msgspec.Struct, frozen=True):
     """The legs to use, and the state that their superblocks and the journal's must have.
-    `journal_number` is the journal's device number."""
+    `journal_number` is the journal's device number. Unless it `replays`, it must be formatted."""
 
     legs: tuple[str, ...]
     state: ArrayState
     journal_number: int
+    replays: bool
 
 
 def choose(
@@ -60,26 +61,28 @@ def choose(
     if len(current) < needed:
         raise ConflictError(f"array {name} needs {needed} current legs, and has {len(current)}")
     whole = len(current) == last.slots
-    _check_journal(name, journal, state, trusted=whole or force)
+    replays = journal is not None and _may_replay(name, journal, state, whole=whole, force=force)
     number = _journal_number(journal, state)
-    suspect = broken or journal is None or state.journal is None
+    suspect = broken or not replays or state.journal is None
     # Without all legs there is nothing to compare the parity with, and md would refuse to start.
     resync_from = (0 if suspect else state.resync_from) if whole else None
     roles = superblock.with_role(state.roles, number, superblock.JOURNAL)
-    return Start(current, ArrayState(state.events, roles, resync_from), number)
+    return Start(current, ArrayState(state.events, roles, resync_from), number, replays)
 
 
-def _check_journal(
-    name: str, journal: ParityMember | None, state: ArrayState, *, trusted: bool
-) -> None:
-    """When the journal fails, md still writes the rows in flight to the legs
-    (drivers/md/raid5-cache.c, r5l_log_endio). A replay can then leave their parity wrong."""
-    if journal is None:
-        return
-    if state.journal is None and not trusted:
-        raise ConflictError(f"array {name} needs all its legs, because its journal had failed")
-    if state.journal is not None and journal.state.events + 1 < state.events:
+def _may_replay(
+    name: str, journal: ParityMember, state: ArrayState, *, whole: bool, force: bool
+) -> bool:
+    if state.journal is None:
+        # When the journal fails, md still writes the rows in flight to the legs
+        # (drivers/md/raid5-cache.c, r5l_log_endio). A replay can leave their parity wrong.
+        if not whole and not force:
+            raise ConflictError(f"array {name} needs all its legs, because its journal had failed")
+        return True
+    is_stale = journal.state.events + 1 < state.events
+    if is_stale and not force:
         raise ConflictError(f"the journal of array {name} is stale")
+    return not is_stale
 
 
 def _journal_number(journal: ParityMember | None, state: ArrayState) -> int:

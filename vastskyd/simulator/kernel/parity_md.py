@@ -90,7 +90,7 @@ class FakeParityMd(FakeMd):
         members = {device: _as_member(leg.super) for device, leg in found.items()}
         start = choose(name, members, log and _as_member(log.array), force=force)
         shared = replace(found[start.legs[0]].super, member=JOURNAL_MEMBER)
-        tail = self._kernel.rng.getrandbits(32) if log is None else log.tail
+        tail = self._kernel.rng.getrandbits(32) if log is None or not start.replays else log.tail
         if (levelled := JournalSuper(_with_state(shared, start.state), tail)) != log:
             await journal.submit(levelled.write())
         legs = []
