@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.parity import create_parity, parity_cluster
+from tests.sim.parity import create_parity, hosts_of, parity_cluster
 from tests.sim.shapes import converged, simulate
 from tests.xmlrpc.test_methods import Client
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.units import MIB
 
 
@@ -67,22 +67,35 @@ def test_sizes_and_tolerance_of_raid6_as_hosts_fail() -> None:
 def test_lost_journal_copy_degrades_the_volume() -> None:
     async def body(cluster: SimCluster) -> None:
         await create_parity(cluster, legs=3)
+        await cluster.join("n4", Role.STORAGE, disks=1, disk_bytes=1024 * MIB)
         assert (await cluster.status()).notes == (), "there is a spare host"
         disk = cluster.state().disk_of(cluster.state_of("v").journals[0].legs[0].extent)
         assert disk is not None
-        cluster.world.hosts[host := disk.node].pull(disk.serial)
-
-        async def is_noticed() -> bool:
-            return not await cluster.redundant()
-
-        await cluster.until("the disk is missing", 10, is_noticed)
-        view = await cluster.volume("v")
+        await cluster.do(requests.RetireDisk(disk=disk.id))  # moves the copy to the spare host
+        volume = cluster.state_of("v")
+        with_legs = hosts_of(cluster, volume.segments[0])
+        (host,) = set(hosts_of(cluster, volume.journals[0])).difference(with_legs)
+        view = await power_off(cluster, host)
         assert all(leg.reachable for leg in view.segments[0].legs)
         assert (view.health, await tolerance(cluster)) == ("degraded", 0)
         assert view.message.startswith(f"the journal of segment 0: 1 of 2 legs; without {host}:")
         assert (await Client(cluster).volume("v"))["fault"]
 
-    simulate(body, lambda: parity_cluster(hosts=4, disks=2))
+    simulate(body, lambda: parity_cluster(disks=2))
+
+
+def test_lost_host_degrades_the_volume_before_its_leg_times_out() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster)
+        await cluster.attach(head="n1")
+        volume = cluster.state_of("v")
+        (host,) = {"n1", "n2", "n3"} - set(hosts_of(cluster, volume.journals[0]))
+        view = await power_off(cluster, host)
+        assert all(leg.condition == "active" for leg in view.segments[0].legs)
+        assert (view.health, await tolerance(cluster)) == ("degraded", 0)
+        assert view.message.startswith(f"segment 0: I/O waits until {host}:")
+
+    simulate(body, parity_cluster)
 
 
 @pytest.mark.parametrize(("hosts", "tolerated"), [(1, 0), (3, 2)])

@@ -142,13 +142,13 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
             f"volume {volume.name} is still being created",
             hint="wait for its job, which `vastskyctl job list --running` shows",
         )
-    check_copied(context, volume, "get other copies")
+    check_copied(context, volume, "change its legs")
     if copies > 1 and not LAYOUTS[layout].redundant:
         raise ConflictError(
             f"layout {layout} keeps a single copy, and volume {volume.name} has "
             + (described(volume) if LAYOUTS[volume.layout].parity_legs else str(copies)),
             hint=(
-                f"to remove the other copies: `vastskyctl volume set {volume.name} --layout "
+                f"to give up its redundancy: `vastskyctl volume set {volume.name} --layout "
                 "linear --copies 1`"
             ),
         )
@@ -237,7 +237,7 @@ def _space_hint(context: PlanningContext) -> str:
     where = "host" if apart else "drive"
     hint = f"enrol a disk on another {where} (`vastskyctl disk list --all` shows candidates)"
     if apart:
-        hint += "; `vastskyctl cluster set --failure-domain disk` lets one host hold several copies"
+        hint += "; `vastskyctl cluster set --failure-domain disk` lets one host hold several legs"
     return hint
 
 

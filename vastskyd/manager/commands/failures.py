@@ -25,7 +25,7 @@ def fail_disk(context: PlanningContext, request: FailDisk) -> None:
         raise ConflictError(
             f"{disk_name(disk)} is {disk.state}, and not in use",
             hint=(
-                "its copies are already being rebuilt elsewhere; `vastskyctl status` shows the "
+                "its legs are already being rebuilt elsewhere; `vastskyctl status` shows the "
                 "progress"
             ),
         )

@@ -21,7 +21,7 @@ from vastskyd.model.ids import NodeId, VolumeId
 _CANCELLED = "it was cancelled"
 _CANCELLABLE = (AttachmentState.FENCING, AttachmentState.ATTACHING)
 _WHY_NOT = {
-    JobKind.REBUILD: "a rebuild cannot be cancelled: it would start again while a copy is missing",
+    JobKind.REBUILD: "a rebuild cannot be cancelled: it would start again while a leg is missing",
     JobKind.DETACH: "a detach cannot be cancelled: its head may have started; attach it again",
     JobKind.ENROL: "an enrolment cannot be cancelled: its host may have started writing",
     JobKind.SNAPSHOT: "a snapshot cannot be cancelled, but it can be deleted",
@@ -33,7 +33,7 @@ _WHY_NOT = {
     JobKind.MANAGE: "a change of managers cannot be cancelled; to revert it, set the previous"
     " managers again",
     JobKind.CHANGE: "a change cannot be cancelled; to revert it, set the previous"
-    " copies and layout again",
+    " layout and number of copies or legs again",
 }
 
 

@@ -59,7 +59,7 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
     context.records.put(msgspec.structs.replace(node, maintenance=plan))
     what = "is shutting down" if request.shutting_down else "is in maintenance"
     lasts = format_duration(request.for_s)
-    message = f"node {node.id} {what}: for {lasts} its copies are not rebuilt elsewhere"
+    message = f"node {node.id} {what}: for {lasts} its legs are not rebuilt elsewhere"
     context.event(Severity.INFO, "maintenance", node.id, message)
 
 

@@ -7,10 +7,10 @@ from itertools import islice
 from vastskyd.manager.state.clones import is_on_source, source_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.geometry import full_copies
-from vastskyd.manager.state.leg_status import leg_statuses, reachable, required_segments
+from vastskyd.manager.state.leg_status import leg_statuses, required_segments
 from vastskyd.manager.state.placement import PlacedSegment
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Segment, Volume
+from vastskyd.model.cluster.records import SERVING, Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.reported_state import LegCondition
 
@@ -48,10 +48,17 @@ def tolerated_failures(context: PlanningContext, volume: Volume) -> int:
 
 
 def _of_segment(context: PlanningContext, segment: Segment, stale: set[ExtentId]) -> int:
-    if segment.journal_lost:  # its parity may be wrong
-        return 0
-    current = (each for each in segment.in_sync() if each not in stale and reachable(context, each))
+    current = (each for each in segment.in_sync() if each not in stale and _is_up(context, each))
     return failures_on(map(context.node_of, current), needed_legs(segment))
+
+
+def _is_up(context: PlanningContext, extent: ExtentId) -> bool:
+    """A host that only the manager cannot reach has not failed."""
+    disk = context.records.disk_of(extent)
+    if disk is None or disk.state not in SERVING:
+        return False
+    status = context.node_status[disk.node]
+    return status.online or status.reached_by is not None
 
 
 def needed_legs(segment: Segment) -> int:
@@ -102,5 +109,5 @@ def spare_host_notes(context: PlanningContext) -> tuple[str, ...]:
     more = f" and {count - _NAMED_MAX} more" if count > _NAMED_MAX else ""
     return (
         f"no spare host for volume{'s' * (count > 1)} {names}{more}: the legs of a lost host cannot"
-        " be rebuilt until it returns or is replaced; to avoid that, use fewer legs than hosts",
+        " be rebuilt until it returns or is replaced; keep more storage hosts than legs",
     )

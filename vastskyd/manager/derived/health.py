@@ -138,6 +138,12 @@ def _segment_health(
     where = segment_name(volume, segment)
     if waiting:
         return Health.STALLED, f"{where}: writes wait for {_names(context, waiting)}"
+    if segment.parity is not None:
+        # These legs are given up late, because a rebuild copies all of them.
+        away = [e for e in of_segment if e in statuses and statuses[e].away]
+        if gone := [extent for extent in away if not reachable(context, extent)]:
+            why = f"I/O waits until {_names(context, gone)} returns or times out"
+            return Health.DEGRADED, f"{where}: {why}"
     if statuses:
         # A leg that md has dropped is lost, even before the manager has recorded it.
         out = {e for e, f in statuses.items() if f.condition is LegCondition.OUT}

@@ -158,7 +158,7 @@ def _outcome(context: PlanningContext, volume: Volume) -> str:
         for extent in context.records.extents.values()
     )
     return (
-        (f"{has}; the space of the removed copies is being wiped and will then be free")
+        (f"{has}; the space of the removed legs is being wiped and will then be free")
         if wiped
         else has
     )

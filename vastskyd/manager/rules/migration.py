@@ -290,7 +290,7 @@ def _start_move(
     if failing:
         text = f"its leg on {disk_name(disk)} moves to {disk_name(to)}"
     else:
-        text = f"a leg moves to {disk_name(to)}, so that its copies are further apart"
+        text = f"a leg moves to {disk_name(to)}, so that its legs are further apart"
     extent = context.new_extent(volume, segment.index, placed)
     more = Leg(
         extent=extent.id,

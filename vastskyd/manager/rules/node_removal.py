@@ -109,7 +109,7 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
     }
     if used:
         raise ConflictError(
-            f"the copies on {node} are still being removed from {', '.join(sorted(used))}",
+            f"the legs on {node} are still being removed from {', '.join(sorted(used))}",
             hint=f"try again in a moment; `vastskyctl volume show {min(used)}` shows its legs",
         )
 

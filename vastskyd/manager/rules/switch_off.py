@@ -101,7 +101,7 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
     elif stuck:
         yield f"no other host has space for {_names(stuck)}; enrol disks or delete volumes"
     if moving := {volume.name for volume, _, _ in legs} - stuck:
-        yield f"moving the copies of {_names(moving)} to other hosts"
+        yield f"moving the legs of {_names(moving)} to other hosts"
 
 
 def is_unmirrored(volume: Volume, segment: Segment) -> bool:
@@ -131,7 +131,7 @@ def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> 
         return
     names = _names({name for name, _ in exposed})
     if released:
-        yield f"a host in maintenance ({', '.join(sorted(released))}) has copies of {names}, too"
+        yield f"a host in maintenance ({', '.join(sorted(released))}) has legs of {names}, too"
         return
     extents = (leg.extent for _, segment in exposed for leg in segment.all_legs())
     cause = waiting_for_disks(context, extents)
@@ -196,7 +196,7 @@ def ready_message(context: PlanningContext, node: Node, plan: Maintenance) -> st
     """Reports that the node can be switched off, and what stops working then."""
     # In whole minutes, or two hours would read as one a moment after the request.
     left = format_duration(math.ceil((plan.until_s - context.wall_s) / 60) * 60)
-    message = f"{node.id} can be switched off; for {left} its copies are not rebuilt elsewhere"
+    message = f"{node.id} can be switched off; for {left} its legs are not rebuilt elsewhere"
     return ". ".join((message, *_consequences(context, node, plan)))
 
 

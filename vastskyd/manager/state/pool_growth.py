@@ -95,7 +95,7 @@ def first_extension(context: PlanningContext, volume: Volume) -> Extension:
         restarting = [node for node in absent_nodes(context) if is_restarting(context, node)]
         if restarting and not found.is_complete(volume):
             raise NoSpaceError(
-                f"the first snapshot of volume {volume.name} cannot get all its copies:"
+                f"the first snapshot of volume {volume.name} cannot get all its legs:"
                 f" {describe_absences(context, restarting)}, and may only be restarting",
                 hint="try again in half a minute",
             )
