@@ -9,13 +9,16 @@ import pytest
 from vastskyd.cli.commands.cluster.group import token
 from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
 from vastskyd.dbus.call_limits import MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
+from vastskyd.head import leg_monitor
 from vastskyd.manager.commands import dispatch, join, store_creation
 from vastskyd.manager.state import new_segments
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.network import ADDRESSES_MAX
 from vastskyd.model.cluster.object_services import SETS_MAX
+from vastskyd.model.cluster.parity import journal_copies, journal_length
 from vastskyd.model.cluster.pools import CLONES_MAX, SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, Layout, LegState
 from vastskyd.model.cluster.shares import NETWORKS_MAX, USERS_MAX
@@ -57,6 +60,15 @@ EXPECTED = {
     ),
     "minimum disk size": format_size(enrolled_disks._DISK_MIN_BYTES),
     "overhead per leg": format_size(extent_length(GIB, with_array=True) - GIB),
+    "journal of a segment with parity": format_size(journal_length(SEGMENT_MAX_BYTES)),
+    **{
+        f"legs with `{layout}`": f"{traits.legs[0]} to {traits.legs[-1]}"
+        for layout, traits in LAYOUTS.items()
+        if traits.legs
+    },
+    "a disconnected leg with parity is given up": format_duration(
+        min(leg_monitor._PARITY_FACTOR * TIMES.leg_timeout_s, leg_monitor._PARITY_MAX_S)
+    ),
     "overhead per disk": format_size(AREA_START_BYTES),
     "extents per disk": str(EXTENTS_MAX),
     "nodes": f"{WireLimits().sessions:,}",
@@ -121,6 +133,9 @@ def test_numbers_in_the_notes_match_the_code() -> None:
     assert f"may have {POOL_SEGMENTS_MAX:,} segments" in PAGE
     largest = format_size(SEGMENTS_MAX * SEGMENT_MAX_MOST_BYTES)
     assert f"volumes of {largest}" in said["maximum volume size"][1]
+    journal = said["journal of a segment with parity"][1]
+    assert f"at least {format_size(journal_length(0))}" in journal
+    assert f"{journal_copies(1)} replicas with `raid5`, {journal_copies(2)} with" in journal
     days = int(join._VALID_MAX_S / DAY_S)
     assert f"{days} d at most" in said["join token lifetime"][1]
     (valid,) = (param for param in token.params if param.name == "valid_s")

@@ -214,6 +214,7 @@ fi
 
 %changelog
 * Fri Dec 25 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
+- Add RAID 5 and RAID 6 across hosts, with online widening and conversion
 - Add S3 object stores, in the cluster or standalone
 - Add a simulated cluster, and a check of each host's prerequisites
 - Fix data loss after an unclean stop and on iSCSI exports

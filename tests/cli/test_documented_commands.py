@@ -17,7 +17,14 @@ PAGES = sorted([*TOP.glob("*.md"), TOP / "packaging/vastskyd.toml", *(TOP / "doc
 MODULES = sorted((TOP / "vastskyd").rglob("*.py"))
 # Example values for placeholders that are not plain words.
 FILLED_IN = {"SIZE": "1G", "TIME": "1h"}
-TYPED_VALUES = {"--role": "storage", "--copies": "2", "explain": "1G", "grow x1": "1G"}
+TYPED_VALUES = {
+    "--layout": "raid5",
+    "--legs": "3",
+    "--role": "storage",
+    "--copies": "2",
+    "explain": "1G",
+    "grow x1": "1G",
+}
 TYPED_VALUES |= {"set remove x1": "1", "set weight x1": "1"}
 OPTIONS = {
     option

@@ -73,6 +73,8 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
         if attachment.state is AttachmentState.ATTACHED:
             if status is None:
                 return Health.UNKNOWN, f"its head {attachment.head} has not reported it yet"
+            if status.condition is VolumeCondition.FAILED and status.hint:
+                return Health.UNAVAILABLE, f"{status.message}; {status.hint}"
             if status.condition not in _WORKING:
                 return Health.UNAVAILABLE, status.message
     elif attachment is None and has_clones(volume) and (why := _restart_obstacle(context, volume)):

@@ -46,12 +46,14 @@ def place_volume(
     if placed is None:
         error = no_space_error(size_bytes, largest_size(spaces, policy, size_bytes), spaces, policy)
         asked = exact_size(min(align_up(size_bytes), policy.size_max_bytes))
-        options = f"--copies {policy.copies}"
+        explain = f"`vastskyctl volume explain {asked} --copies {policy.copies}`"
         if policy.parity_legs:
             layout = next(k for k, v in LAYOUTS.items() if v.parity_legs == policy.parity_legs)
-            options = f"--layout {layout} --legs {policy.copies}"
-        explain = f"`vastskyctl volume explain {asked} {options}` shows the details for each disk"
-        raise NoSpaceError(error.message, hint=f"{error.hint}; {explain}")
+            explain = (
+                f"`vastskyctl volume explain {asked} --layout {layout} --legs {policy.copies}`"
+            )
+        hint = f"{error.hint}; {explain} shows the details for each disk"
+        raise NoSpaceError(error.message, hint=hint)
     return placed
 
 
