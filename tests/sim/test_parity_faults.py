@@ -431,6 +431,27 @@ def test_host_is_not_released_while_another_leg_is_lost() -> None:
 
 
 @pytest.mark.long
+def test_two_hosts_of_the_new_legs_are_not_both_released() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, Layout.RAID1)
+        for host in cluster.world.hosts.values():
+            for media in host.media:
+                media.slow_s = 0.3
+        await cluster.start_job(requests.SetLayout(volume="v", layout=RAID5, legs=6))
+        await cluster.until("it is being copied", 30, lambda: data(cluster).change)
+        volume = cluster.state_of("v")
+        used = {host for each in volume.stored_segments() for host in hosts_of(cluster, each)}
+        first, second, *_ = sorted({f"s{n}" for n in range(1, 7)} - used)
+        await cluster.do(maintain(first))
+        job = await cluster.start_job(maintain(second))
+        assert data(cluster).parity is None
+        await cluster.until("they took over", 200, lambda: data(cluster).parity)
+        assert cluster.state().jobs[job.id].state is JobState.RUNNING
+
+    run(body, hosts=6)
+
+
+@pytest.mark.long
 def test_evacuated_host_keeps_no_leg() -> None:
     async def body(cluster: SimCluster) -> None:
         await written(cluster, legs=3, size_bytes=32 * MIB)

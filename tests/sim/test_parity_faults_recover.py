@@ -11,6 +11,7 @@ from tests.sim.test_parity_faults import (
     RAID5,
     RAID6,
     data,
+    disk_of,
     extents,
     failed_attach,
     is_whole,
@@ -126,6 +127,21 @@ def test_recovery_without_any_leg_of_a_journal() -> None:
         await cluster.until("it is repaired", 200, lambda: is_whole(cluster))
 
     run(body, rotating=True)
+
+
+@pytest.mark.long
+def test_disk_of_a_recovered_idle_volume_is_retired() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, legs=3)
+        await cluster.detach()
+        await lose(cluster)
+        await recover(cluster)
+        journals = hosts_of(cluster, journal(cluster))
+        leg = next(n for n, h in enumerate(hosts_of(cluster, data(cluster))) if h not in journals)
+        await cluster.do(requests.RetireDisk(disk=disk_of(cluster, data(cluster), leg)), 300)
+        await verify(cluster)
+
+    run(body, hosts=4)
 
 
 CHANGES = {

@@ -156,9 +156,10 @@ class RepairCheck:
 
     def _can_migrate(self, volume: Volume, segment: Segment, failing: ExtentId) -> bool:
         """Returns whether the leg can be copied off its failing disk."""
+        if segment.parity is not None:  # its layout change begins without a head, unless in doubt
+            return segment.in_doubt
         return (
-            segment.parity is None  # its move is a layout change, which begins without a head
-            and len(segment.legs) <= volume.copies_of(segment)
+            len(segment.legs) <= volume.copies_of(segment)
             and reachable(self.context, failing)
             and place_elsewhere(self.context, volume, segment, failing, self._spaces) is not None
         )

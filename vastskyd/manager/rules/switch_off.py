@@ -11,7 +11,7 @@ from vastskyd.manager.rules.migration import volumes_without_space
 from vastskyd.manager.rules.redundancy import rebuild_bytes
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import leg_statuses, reachable, reachable_spare_legs
+from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.waiting import waiting_for_disks
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
@@ -32,9 +32,13 @@ def legs_of(context: PlanningContext, node: Node) -> Iterator[tuple[Volume, Segm
 
 
 def _needed_legs(context: PlanningContext, node: Node) -> Iterator[tuple[Volume, Segment, Leg]]:
-    """Yields the complete legs on the node, including those of clones in its volumes' pools."""
+    """Yields the complete legs on the node, including those of clones in its volumes' pools, and
+    new legs with parity that are being filled: they may take over at any time."""
     for disk in (*context.records.disks_of(node.id), *context.records.pools_on(node.id)):
-        yield from (each for each in context.records.legs_on(disk.id) if each[2].state in _COMPLETE)
+        for volume, segment, leg in context.records.legs_on(disk.id):
+            change = segment.change
+            if leg.state in _COMPLETE or (change and change.parity and leg in change.legs):
+                yield volume, segment, leg
 
 
 def attached_to(context: PlanningContext, node: Node) -> list[Volume]:
@@ -142,11 +146,16 @@ def _has_other_copy(
     context: PlanningContext, node: Node, volume: Volume, segment: Segment, released: set[NodeId]
 ) -> bool:
     """Returns whether other hosts have all of its data, and no released host has a leg."""
-    hosts = {leg.extent: context.node_of(leg.extent) for leg in segment.legs}
-    if not released.isdisjoint(hosts.values()):
+    if not released.isdisjoint(context.node_of(leg.extent) for leg in segment.all_legs()):
         return False
-    complete = (each for each in _complete_legs(context, volume, segment) if hosts[each] != node.id)
-    return spare_legs(segment, sum(reachable(context, extent) for extent in complete)) >= 0
+    return _spare_legs_without(context, node, volume, segment) >= 0
+
+
+def _spare_legs_without(
+    context: PlanningContext, node: Node, volume: Volume, segment: Segment
+) -> int:
+    others = (e for e in _complete_legs(context, volume, segment) if context.node_of(e) != node.id)
+    return spare_legs(segment, sum(reachable(context, extent) for extent in others))
 
 
 def _complete_legs(
@@ -238,7 +247,7 @@ def _rebuild_cost(context: PlanningContext, node: Node) -> Iterator[str]:
         f"When it returns, its legs of {_names({volume.name for volume, _, _ in legs})} are rebuilt"
         f" in full, which reads {format_size(read_bytes)} and writes {format_size(written_bytes)}"
     )
-    bare = {volume.name for volume, s, _ in legs if reachable_spare_legs(context, s) <= 1}
+    bare = {v.name for v, s, _ in legs if _spare_legs_without(context, node, v, s) <= 0}
     has = "has" if len(bare) == 1 else "have"
     yield cost + (f"; until then {_names(bare)} {has} no redundancy" if bare else "")
 
