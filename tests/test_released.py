@@ -14,6 +14,7 @@ import msgspec
 import pytest
 
 from tests.fakes.etcd import one_member
+from tests.model.test_disk_metadata_codec import parity_slot
 from tests.peers.test_levels import name_in
 from tests.samples import SAMPLES, require_history, sample
 from tools.releases.history import RELEASES, run_python
@@ -315,6 +316,18 @@ def released_program(version: str, program: str, content: bytes) -> Any:
         for current, former in FORMER_IMPORTS.items():
             program = program.replace(current, former)
     return json.loads(run_python(version, "-c", program, stdin=content))
+
+
+@all_releases
+def test_the_release_leaves_a_disk_with_parity_alone(version: str) -> None:
+    program = """if True:
+        import json, sys
+        from vastskyd.model.disk_metadata_codec import decode
+        try:
+            decode(sys.stdin.buffer.read())
+        except Exception as error:
+            print(json.dumps(type(error).__name__))"""
+    assert "Newer" in released_program(version, program, parity_slot())
 
 
 @all_releases

@@ -1,6 +1,7 @@
 """Tests that the in-sync set only shrinks to legs that are certainly alive."""
 
 import msgspec
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -17,9 +18,11 @@ from tests.manager.test_reconcile import (
     new_context,
 )
 from vastskyd.manager.rules.reconcile import next_timeout_s, reconcile
+from vastskyd.manager.rules.redundancy import follow_head, is_lost
 from vastskyd.manager.state.context import SILENT_S, PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
-from vastskyd.model.cluster.records import LegState
+from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity
+from vastskyd.model.cluster.records import DiskState, Layout, LegState
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.quorum import recovery_quorum
 from vastskyd.model.state.reported_state import LegCondition
@@ -94,6 +97,35 @@ def test_host_with_only_its_daemon_down_can_keep_the_last_copy() -> None:
     assert after(replace(unanswered, monotonic_s=SILENT_S - 0.1)) == (IN, IN)
     assert 0 < next_timeout_s(replace(unanswered, monotonic_s=SILENT_S - 0.1)) <= 0.2
     assert after(replace(unanswered, monotonic_s=SILENT_S)) == (IN, BEHIND)
+
+
+def with_parity(
+    states: tuple[LegState, ...], conditions: tuple[LegCondition, ...]
+) -> PlanningContext:
+    """Returns a raid6 segment of 3+2 legs."""
+    context = new_context(cluster(states), head_statuses(conditions))
+    volume = context.records.volumes[VOLUME]
+    parity = Parity(data_legs=3, parity_legs=2, journal=JOURNAL_INDEXES[0])
+    segments = (replace(volume.segments[0], parity=parity),)
+    context.records.put(replace(volume, layout=Layout.RAID6, segments=segments))
+    return context
+
+
+def test_rebuilt_leg_with_parity_enters_while_another_cannot_leave() -> None:
+    context = with_parity((IN, IN, IN, IN, BEHIND), (OUT, HELD, ACTIVE, ACTIVE, ACTIVE))
+    follow_head(context)
+    states = tuple(leg.state for leg in context.records.volumes[VOLUME].segments[0].legs)
+    assert states == (IN, IN, IN, IN, LegState.JOINING)
+
+
+@pytest.mark.parametrize("condition", [OUT, HELD])
+def test_leg_with_parity_is_replaced_only_after_md_has_dropped_it(condition: LegCondition) -> None:
+    context = with_parity((IN, IN, IN, IN, BEHIND), (ACTIVE, ACTIVE, ACTIVE, ACTIVE, condition))
+    volume = context.records.volumes[VOLUME]
+    leg = volume.segments[0].legs[-1]
+    disk = context.records.disks[context.records.extents[leg.extent].disk]
+    context.records.put(replace(disk, state=DiskState.MISSING))
+    assert is_lost(context, volume, volume.segments[0], leg) is (condition is OUT)
 
 
 def test_leg_without_a_path_cannot_be_the_last_copy() -> None:

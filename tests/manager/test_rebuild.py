@@ -394,6 +394,21 @@ def test_epochs_are_skipped_when_disks_are_missing() -> None:
     assert f"disk {disk_id(1)} of node s1" in rebuilt.missing[1]
 
 
+def test_missing_disk_whose_host_name_was_omitted() -> None:
+    world = World(3)
+
+    def omit_names(number: int) -> None:
+        (record,) = world.disks[number].extents
+        legs = tuple(msgspec.structs.replace(leg, node=NodeId("")) for leg in record.legs)
+        extents = (msgspec.structs.replace(record, legs=legs),)
+        world.disks[number] = msgspec.structs.replace(world.disks[number], extents=extents)
+
+    omit_names(0)
+    assert world.recover({0, 1}).records.disks[disk_id(2)].node == node_id(2)
+    omit_names(1)
+    assert world.recover({0, 1}).records.disks[disk_id(2)].node == f"host-of-{disk_id(2)}"
+
+
 def test_missing_segment_keeps_a_placeholder() -> None:
     world = World(2)
     for number, disk in world.disks.items():

@@ -1,7 +1,10 @@
 """Tests that metadata is read as it was written, and that anything else is refused."""
 
+import base64
 import hashlib
 import struct
+import zlib
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -150,6 +153,25 @@ def test_required_features_make_older_releases_leave_the_disk_alone(
         decode(content)
     monkeypatch.setattr(disk_metadata_codec, "KNOWN_FEATURES", frozenset({"thin"}))
     assert decode(content) == (thin, 7)
+
+
+def parity_slot() -> bytes:
+    """Returns a slot with a leg of a raid5 segment and one of its journal. Never regenerate it."""
+    return zlib.decompress(
+        base64.b64decode(Path(__file__).with_name("parity_slot.txt").read_text())
+    )
+
+
+def test_sample_with_parity_is_read_without_loss() -> None:
+    description, generation = decode(parity_slot())
+    leg, journal = sorted(description.extents, key=lambda each: each.segment)
+    assert description.required_features == ("parity",)
+    assert leg.parity == Parity(data_legs=2, parity_legs=1, journal=journal.segment)
+    assert (leg.layout, leg.copies, len(leg.legs)) == (Layout.RAID5, 3, 3)
+    assert (journal.layout, journal.segment_copies, len(journal.legs)) == (Layout.RAID1, 2, 2)
+    assert leg.volume_layout is journal.volume_layout is Layout.RAID5
+    assert leg.settings == VolumeSettings(auto_legs=True)
+    assert encode(description, generation) == parity_slot()
 
 
 def test_unknown_members_that_no_feature_protects_are_ignored() -> None:

@@ -222,7 +222,7 @@ def test_lost_journal_needs_force_and_the_parity_is_rewritten() -> None:
         await with_journal_apart(cluster)
         index = journal(cluster).index
         await power_off(cluster, "h2", "j1", "j2")
-        flip(cluster, 0, 0, 0)  # in the guard: like a write that reached only one leg
+        flip(cluster, 0, 1, 0)  # this row's parity, as after a write that reached only one leg
         job = await failed_attach(cluster, "h1")
         assert "the journal of segment 0 has 0 of 2" in job.message
         assert "--force" in job.message
@@ -336,7 +336,8 @@ def test_legs_that_share_a_host_are_moved_apart() -> None:
     async def body(cluster: SimCluster) -> None:
         await written(cluster)
         await cluster.detach()
-        cluster.world.move_disk(cluster.world.hosts["s3"].media[0], "s2")
+        host = cluster.world.hosts["s3"]
+        cluster.world.move_disk(host.pull(host.media[0].serial), "s2")
         await cluster.until(
             "it moved", 60, lambda: hosts_of(cluster, data(cluster)).count("s2") == 2
         )
@@ -358,7 +359,7 @@ def test_dead_host_is_removed_only_if_the_others_have_the_data() -> None:
         await power_off(cluster, first, second)
         await asyncio.sleep(40)
         await cluster.ask(requests.RemoveNode(node=NodeId(first)))
-        with pytest.raises(ConflictError, match="the only copy of v"):
+        with pytest.raises(ConflictError, match="data of v that the other hosts cannot restore"):
             await cluster.ask(requests.RemoveNode(node=NodeId(second)))
         cluster.power_on(second)
         await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)

@@ -144,6 +144,29 @@ def test_disk_of_a_recovered_idle_volume_is_retired() -> None:
     run(body, hosts=4)
 
 
+@pytest.mark.long
+def test_records_lost_with_a_snapshot_and_an_unfinished_clone() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await written(cluster, head="h2")
+        await cluster.do(requests.CreateSnapshot(volume="v", name="before"))
+        await cluster.start_job(requests.CloneVolume(volume="v", name="clone"))
+
+        def is_copying() -> bool:
+            has_legs = any(each.change for each in cluster.state_of("clone").segments)
+            return has_legs and not cluster.state().indexes.in_work
+
+        await cluster.until("the clone is being copied", 60, is_copying)
+        before = await lose(cluster)
+        assert not (await recover(cluster)).missing
+        assert shape_of(cluster.state_of("v")) == shape_of(before.volume("v"))
+        await cluster.until("the clone is complete", 300, lambda: cluster.redundant("clone"))
+        await cluster.attach("clone", "h1")
+        for number, grain in cluster.checker.grains["v"].items():
+            assert await cluster.world.hosts["h1"].read("clone", number) == grain.acked
+
+    run(body)
+
+
 CHANGES = {
     "wider": ((RAID5, 3), (RAID5, 4)),
     "to-raid6": ((RAID5, 4), (RAID6, 5)),
@@ -154,11 +177,11 @@ STEPS = [LegState.REBUILDING, LegState.JOINING, LegState.BEHIND]
 
 
 async def reach(cluster: SimCluster, step: LegState) -> None:
-    """Waits until the second set of segment 0 has this state. The last two are brief."""
+    """Waits until the second set of segment 0 is on its disks and has this state."""
     for _ in range(20_000):
         change = data(cluster).change
         state = None if change is None else change.legs[0].state
-        if state is step:
+        if state is step and (step is LegState.BEHIND or not cluster.state().indexes.in_work):
             return
         await asyncio.sleep(0.001 if state is LegState.JOINING else 0.01)
     raise AssertionError(f"the layout change was never {step}")

@@ -29,8 +29,7 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
     legs = legs_on(context, disk)
     if context.is_dead(disk.node) and (lost := volumes_only_on(context, disk)):
         raise BusyError(
-            f"{disk.node} is unreachable, and {disk_name(disk)} holds the only copy of"
-            f" {', '.join(lost)}",
+            f"{disk.node} is unreachable, and {disk_name(disk)} holds {sole_data(context, lost)}",
             hint=host_hint(disk.node, lost),
         )
     alone = sorted(
@@ -77,6 +76,13 @@ def depends_on(context: PlanningContext, segment: Segment, node: NodeId) -> bool
     """Returns whether the in-sync legs on other hosts lack some of the segment's data."""
     elsewhere = [each for each in segment.in_sync() if context.node_of(each) not in (None, node)]
     return spare_legs(segment, len(elsewhere)) < 0
+
+
+def sole_data(context: PlanningContext, names: list[str]) -> str:
+    """Describes what is lost of these volumes. A leg with parity is not a copy."""
+    if any(context.records.volume(name).journals for name in names):
+        return f"data of {', '.join(names)} that the other hosts cannot restore"
+    return f"the only copy of {', '.join(names)}"
 
 
 def host_hint(node: NodeId, volumes_only_on: list[str]) -> str:

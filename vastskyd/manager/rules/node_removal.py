@@ -10,7 +10,13 @@ import msgspec
 
 from vastskyd.manager.rules.attachment import fence_dead_head
 from vastskyd.manager.rules.detached_repair import finish_detach
-from vastskyd.manager.rules.disk_retirement import CURRENT, host_hint, remove_disk, volumes_only_on
+from vastskyd.manager.rules.disk_retirement import (
+    CURRENT,
+    host_hint,
+    remove_disk,
+    sole_data,
+    volumes_only_on,
+)
 from vastskyd.manager.rules.migration import legs_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
@@ -91,7 +97,7 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
     """Raises ConflictError if data would be lost, or if a head still uses a leg on the node."""
     if lost := sorted({name for disk in disks for name in volumes_only_on(context, disk)}):
         raise ConflictError(
-            f"{node} is unreachable and holds the only copy of {', '.join(lost)}",
+            f"{node} is unreachable and holds {sole_data(context, lost)}",
             hint=host_hint(node, lost),
         )
     if trusted := sorted({name for disk in disks for name in _only_trusted_on(context, disk)}):
