@@ -311,7 +311,12 @@ async def widen(cluster: SimCluster, plan: FaultPlan) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("kind", [FaultKind.CRASH, FaultKind.POWER_CUT])
 @pytest.mark.parametrize(
-    ("host", "points"), [(HEAD, ("dm.", "md.")), ("n1", ("store.",)), ("n4", ("disk", "dm."))]
+    ("host", "points"),
+    [
+        (HEAD, ("dm.", "md.")),
+        ("n1", ("store.",)),
+        ("n4", ("disks.write", "disks.wipe", "exports.add")),
+    ],
 )
 def test_widening_resumes_after_a_crash_at_any_step(
     host: str, points: tuple[str, ...], kind: FaultKind
