@@ -39,7 +39,7 @@ export const layoutFields = ({ layout }, { isNew }) => [
 function legsField(layout, isNew) {
     const { parity, legs } = PARITY[layout];
     return {
-        name: layout, label: _("Legs"), kind: "select", help: _("Each leg needs its own storage host."),
+        name: layout, label: _("Legs"), kind: "select", help: _("Fewer legs than hosts leave a spare host for rebuilds."),
         options: [
             ...(isNew ? [["", _("All current storage hosts")]] : []),
             ...legs.map(each => [String(each), `${each} (${each - parity}+${parity})`]),

@@ -42,6 +42,7 @@ export function view({ volume, jobs, events }) {
         jobsCard(jobs),
         volume.device && performanceCard(volume),
         legsCard(volume),
+        volume.journals?.length > 0 && card(_("Write journals"), { key: "journals" }, legsTable(_("Write journals"), volume.journals)),
         snapshotsCard(volume),
         volume.backups && backupsCard(volume),
         !dialogs.isMounted(volume) && iscsiCard(volume),
@@ -144,9 +145,10 @@ const LEG_COLUMNS = [
     { title: _("Allocated"), numeric: true, sortBy: leg => leg.length_bytes, cell: leg => size(leg.length_bytes) },
 ];
 
+const legsTable = (label, segments) =>
+    sortedTable({ label, columns: LEG_COLUMNS, rows: legsByDisk(segments), key: leg => leg.name });
+
 function legsCard(volume) {
-    const legsTable = (label, segments) =>
-        sortedTable({ label, columns: LEG_COLUMNS, rows: legsByDisk(segments), key: leg => leg.name });
     const buttons = [
         button(_("Change redundancy"), () => dialogs.setRedundancy(volume)),
         volume.copies > 1 &&
@@ -154,8 +156,7 @@ function legsCard(volume) {
     ];
     return card(redundancyText(volume), { key: "legs", actions: buttons },
         volume.auto_legs && h("p", { class: "note" }, _("A leg is added when a storage host is added.")),
-        volume.segments.length > 0 && legsTable(_("Legs"), volume.segments),
-        volume.journals?.length > 0 && [h("h3", null, _("Write journals")), legsTable(_("Write journals"), volume.journals)]);
+        volume.segments.length > 0 && legsTable(_("Legs"), volume.segments));
 }
 
 function snapshotsCard(volume) {

@@ -294,7 +294,7 @@ def test_dialog_is_usable_by_keyboard(show: Show) -> None:
     _tab_to(page, "Create volume")
     page.press("Enter")
     page.wait("the first field has the focus", "return document.activeElement.id === 'field-name'")
-    page.press(*"data", "Tab", *"1G", "Tab", "Tab", "Space")
+    page.press(*"data", "Tab", *"1G", "Tab", "Tab", "Tab", "Space")
     assert page.run("return document.querySelector('#field-thin').checked") is True
     for _ in range(12):
         page.press("Tab")
