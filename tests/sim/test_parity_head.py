@@ -368,6 +368,7 @@ def test_the_old_head_lives_and_drops_a_leg_while_it_is_fenced(after_s: float) -
     run(body)
 
 
+@pytest.mark.long
 def test_a_head_that_stops_by_force_records_no_failures() -> None:
     """The legs still accept writes, as when a host shuts down."""
 
@@ -502,3 +503,37 @@ def test_a_copy_that_restarts_on_torn_rows_gets_right_parity(seed: int) -> None:
         assert sorted(array.level for array in arrays) == [1, 5]
 
     run(body, seed, hosts=5)
+
+
+@pytest.mark.parametrize("lost", long_except(("leg", "journal copy", "journal")))
+def test_writes_continue_when_the_target_of_a_copy_loses_hosts(lost: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.detach()
+        await cluster.attach("v", "m1")
+        sources, writers = by_role(cluster), Writers(cluster)
+        job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.RAID5, legs=4))
+        await cluster.until(
+            "copying", 60, lambda: sum(each.writable for each in parity_arrays(cluster, "m1")) == 2
+        )
+        volume = cluster.state_of("v")
+        change = volume.segments[0].change
+        assert change is not None
+        journal = hosts_of(cluster, volume.journals[-1])
+        legs = hosts_of(cluster, msgspec.structs.replace(volume.segments[0], legs=change.legs))
+        hosts = {
+            "leg": [host for host in legs if host not in journal][:1],
+            "journal copy": journal[:1],
+            "journal": journal,
+        }[lost]
+        assert sum(host in sources for host in hosts) <= 1
+        for host in hosts:
+            cluster.world.power_cut(host)
+        await asyncio.sleep(1)
+        await writers.progress(within_s=PARITY_TIMEOUT_S + 15)
+        cluster.power_on(*hosts)
+        assert not (await cluster.job(job)).error_code
+        await writers.stop()
+        assert not writers.errors
+        await verify(cluster)
+
+    run(body, hosts=7)
