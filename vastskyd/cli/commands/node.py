@@ -207,7 +207,8 @@ def maintain(
 
     Idle volumes attached to the node move to their standby heads; volumes in use are reported.
     During the maintenance window, the node's legs are not rebuilt elsewhere and nothing new is
-    placed on it. When it returns, only the writes that it missed are resynchronized.
+    placed on it. When it returns, `raid1` legs receive only the writes that they missed; other legs
+    are rebuilt in full.
 
     \b
     Examples:

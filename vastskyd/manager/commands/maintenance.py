@@ -4,7 +4,7 @@ import msgspec
 
 from vastskyd.manager.commands.copies import check_layout
 from vastskyd.manager.rules.maintenance import bytes_on, end_maintenance
-from vastskyd.manager.rules.switch_off import only_copies
+from vastskyd.manager.rules.switch_off import only_copies, overloaded
 from vastskyd.manager.state.absences import is_released
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import MaintainNode, ResumeNode
@@ -26,15 +26,10 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
             f"maintenance cannot last {request.for_s:g} s",
             hint=f"at most {format_duration(MAINTENANCE_MAX_S)}, which you can extend later",
         )
-    alone = only_copies(context, node)
-    if alone and request.empty:
+    if request.empty and only_copies(context, node):
         check_layout(context, Layout.MIRROR, "moving a single copy")  # added in the same release
-    elif alone and not (request.force or request.shutting_down):
-        raise ConflictError(
-            f"{node.id} has the only copy of {', '.join(alone)}",
-            hint=f"add a copy with `vastskyctl volume set {alone[0]} --copies 2`, move the data"
-            " with --evacuate, or accept blocked or failed I/O with --force",
-        )
+    if not (request.empty or request.force or request.shutting_down):
+        _check_dispensable(context, node)
     if node.maintenance is None or not request.shutting_down:
         _begin(context, node, request)
     for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
@@ -44,6 +39,20 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
     if request.shutting_down:
         context.end_job(job, f"{node.id} is shutting down")
     return context.records.jobs[job.id]
+
+
+def _check_dispensable(context: PlanningContext, node: Node) -> None:
+    otherwise = "move the data with --evacuate, or accept blocked or failed I/O with --force"
+    if names := overloaded(context, node):
+        raise ConflictError(
+            f"{node.id} has more legs of {', '.join(names)} than the parity can replace",
+            hint=otherwise,
+        )
+    if alone := only_copies(context, node):
+        raise ConflictError(
+            f"{node.id} has the only copy of {', '.join(alone)}",
+            hint=f"add a copy with `vastskyctl volume set {alone[0]} --copies 2`, {otherwise}",
+        )
 
 
 def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:

@@ -59,6 +59,21 @@ def only_copies(context: PlanningContext, node: Node) -> list[str]:
     )
 
 
+def overloaded(context: PlanningContext, node: Node) -> list[str]:
+    """Returns the names of the volumes that have more legs of a segment on the node than their
+    parity can replace, and are not being copied elsewhere."""
+    return sorted(
+        {
+            volume.name
+            for volume, segment, _ in legs_of(context, node)
+            if segment.parity is not None
+            and sum(context.node_of(leg.extent) == node.id for leg in segment.legs)
+            > segment.parity.parity_legs
+            and not any(each.change for each in volume.segments)
+        }
+    )
+
+
 def _awaits_copy(context: PlanningContext, node: Node, volume: Volume, segment: Segment) -> bool:
     """Returns whether the segment lacks a copy that the volume's other segments have elsewhere, as
     after its pool grew while a host was unavailable. Maintenance waits for that copy."""
