@@ -136,7 +136,8 @@ def _take_over(
         legs=_in_state(context, change, LegState.IN_SYNC).legs,
         parity=change.parity,
         change=_in_state(context, former, LegState.BEHIND),
-        undecided_bytes=0,
+        # The new parity fits even wrong data, and nobody may have asked for this copy.
+        undecided_bytes=segment.undecided_bytes if segment.parity and change.parity else 0,
     )
     context.put_segment(volume, after)
     _end_rebuilds(context, volume, segment.legs)
@@ -223,25 +224,28 @@ def drop_change(context: PlanningContext, volume: Volume, segment: Segment) -> N
     _put_change(context, volume, segment, None)
 
 
-def begin_move(
-    context: PlanningContext, volume_id: VolumeId, index: int, *, farther_apart: bool = False
-) -> bool:
-    """Like `begin_change`, to move a leg of a segment with parity: its array has no spare place.
+def begin_moves(context: PlanningContext, moves: list[tuple[VolumeId, int, bool]]) -> None:
+    """Begins changes that move legs of segments with parity, whose arrays have no spare place.
 
-    With `farther_apart`, the segment is copied only if it is then on more hosts or drives.
+    Each move names a volume and a segment, and whether it is only to spread the legs over more
+    hosts or drives.
     """
-    volume = context.records.volumes[volume_id]
-    segment = volume.segments[index]
-    if segment.change is not None:
-        return True
-    if farther_apart and not _is_busy(context, volume, segment):
+    copied = _changes_per_disk(context) if moves else Counter()
+    for volume_id, index, farther_apart in moves:
+        volume = context.records.volumes[volume_id]
+        segment = volume.segments[index]
+        if segment.in_doubt or _is_busy(context, volume, segment, copied):
+            continue
         placed = _places(context, volume, segment)
-        if placed is None:
-            return False
-        new = [context.location(context.records.disks[each.disk]) for each in placed.extents]
-        if separation(new) <= separation(context.locations(leg.extent for leg in segment.legs)):
-            return False
-    return begin_change(context, volume_id, index)
+        if placed is None or (farther_apart and not _is_farther_apart(context, segment, placed)):
+            continue
+        begin_change(context, volume_id, index)
+        copied = _changes_per_disk(context)
+
+
+def _is_farther_apart(context: PlanningContext, segment: Segment, placed: PlacedSegment) -> bool:
+    new = [context.location(context.records.disks[each.disk]) for each in placed.extents]
+    return separation(new) > separation(context.locations(leg.extent for leg in segment.legs))
 
 
 def begin_change(context: PlanningContext, volume_id: VolumeId, index: int) -> bool:
@@ -274,19 +278,29 @@ def begin_change(context: PlanningContext, volume_id: VolumeId, index: int) -> b
     return True
 
 
-def _is_busy(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
+def _is_busy(
+    context: PlanningContext,
+    volume: Volume,
+    segment: Segment,
+    copied: Counter[DiskId] | None = None,
+) -> bool:
     """Returns whether another segment of the volume is being copied, or the segment's disks have
-    reached their limit of concurrent copies.
+    reached their limit of concurrent copies. `copied` is a current `_changes_per_disk`.
     """
     if any(other.change is not None for other in volume.segments):
         return True
-    copied: Counter[DiskId] = Counter()
-    for other in context.volumes():
-        for each in other.segments:
-            if each.change is not None:
-                copied.update(disks_of(context, (leg.extent for leg in each.all_legs())))
+    copied = _changes_per_disk(context) if copied is None else copied
     disks = disks_of(context, segment.in_sync())
     return any(copied[disk] >= context.policy.rebuilds_per_disk for disk in disks)
+
+
+def _changes_per_disk(context: PlanningContext) -> Counter[DiskId]:
+    copied: Counter[DiskId] = Counter()
+    for volume in context.volumes():
+        for each in volume.segments:
+            if each.change is not None:
+                copied.update(disks_of(context, (leg.extent for leg in each.all_legs())))
+    return copied
 
 
 def lacks_space_for_change(context: PlanningContext, volume: Volume, segment: Segment) -> bool:

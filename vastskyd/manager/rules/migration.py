@@ -8,11 +8,11 @@ An array with parity cannot take an additional leg, so its whole segment is copi
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from vastskyd.manager.rules.layout_changes import begin_move, new_legs_fit
+from vastskyd.manager.rules.layout_changes import begin_moves, new_legs_fit
 from vastskyd.manager.rules.redundancy import disks_of, remove_leg, start_rebuild
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.leg_status import (
@@ -60,24 +60,25 @@ def migrate_legs(context: PlanningContext) -> None:
         moves = _moves_per_disk(context)
         for volume_id, index in moving:
             _start_move(context, context.records.volumes[volume_id], index, moves)
-    for volume in context.volumes():
-        for segment in volume.segments if volume.journals else ():
-            _move_parity(context, volume, segment)
+    begin_moves(context, [move for v in context.volumes() for move in _parity_moves(context, v)])
 
 
-def _move_parity(context: PlanningContext, volume: Volume, segment: Segment) -> None:
-    """Starts copying a segment with parity to new legs if one of its legs should move."""
-    if segment.parity is None or segment.layout or segment.change or not segment.initialised:
+def _parity_moves(context: PlanningContext, volume: Volume) -> Iterator[tuple[VolumeId, int, bool]]:
+    """Yields the segments with parity of which a leg should move, as `begin_moves` takes them."""
+    if not volume.journals or any(segment.change for segment in volume.segments):
         return
-    if any(_can_be_evacuated(context, leg) for leg in segment.legs):
-        if is_readable(context, segment):
-            begin_move(context, volume.id, segment.index)
-    elif (
-        volume.user_attachment() is not None
-        and shares_hardware(context, volume, segment)
-        and _all_legs_active(context, volume, segment)
-    ):
-        begin_move(context, volume.id, segment.index, farther_apart=True)
+    for segment in volume.segments:
+        if segment.parity is None or segment.layout or not segment.initialised:
+            continue
+        if any(_can_be_evacuated(context, leg) for leg in segment.legs):
+            if is_readable(context, segment):
+                yield volume.id, segment.index, False
+        elif (
+            volume.user_attachment() is not None
+            and shares_hardware(context, volume, segment)
+            and _all_legs_active(context, volume, segment)
+        ):
+            yield volume.id, segment.index, True
 
 
 def _can_be_evacuated(context: PlanningContext, leg: Leg) -> bool:
