@@ -163,9 +163,18 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
         check_layout(
             context, Layout.MIRROR, "a change of layout"
         )  # both were added in the same release
-        if has_parity and not uses_parity(volume) and volume.attachment is not None:
-            _check_offline(context, [volume.attachment.head], layout)
-            check_raid456(context, volume.attachment.head)
+        if has_parity and not uses_parity(volume):
+            _check_hosts(context, volume, layout)
+
+
+def _check_hosts(context: PlanningContext, volume: Volume, layout: Layout) -> None:
+    """Raises an error unless the volume's hosts support its first parity, even if offline."""
+    heads = [] if volume.attachment is None else [volume.attachment.head]
+    legs = (leg for segment in volume.all_segments() for leg in segment.all_legs())
+    hosts = sorted({node for leg in legs if (node := context.node_of(leg.extent))})
+    reported = [node for node in hosts if context.node_status[node].report is not None]
+    _check_offline(context, heads + reported, layout)
+    check_raid456(context, *heads, *volume.standby)
 
 
 def check_layout(context: PlanningContext, layout: Layout, what: str = "") -> None:
@@ -200,12 +209,13 @@ def _check_offline(context: PlanningContext, nodes: list[NodeId], layout: Layout
             raise older_release([node], f"layout {layout}")
 
 
-def check_raid456(context: PlanningContext, head: NodeId) -> None:
-    if context.node_status[head].lacks_raid456:
-        raise ConflictError(
-            f"the kernel of {head} has no raid456 module, which volumes with parity need",
-            hint=f"on {head}: `modprobe raid456` says why; or use another head",
-        )
+def check_raid456(context: PlanningContext, *heads: NodeId) -> None:
+    for head in heads:
+        if context.node_status[head].lacks_raid456:
+            raise ConflictError(
+                f"the kernel of {head} has no raid456 module, which volumes with parity need",
+                hint=f"on {head}: `modprobe raid456` says why; or use another head",
+            )
 
 
 def has_parity_volumes(context: PlanningContext) -> bool:

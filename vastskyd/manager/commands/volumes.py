@@ -78,6 +78,8 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
     transport = request.transport or context.records.the_cluster().transport
     check_transport(context, transport)
     check_layout(context, layout)
+    if LAYOUTS[layout].parity_legs:
+        check_raid456(context, *request.standby)
     if request.thin:
         check_pools(context, "a thin volume")
     policy = placement_policy(context, copies, layout)
@@ -119,6 +121,8 @@ def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[
 def set_standby(context: PlanningContext, request: SetStandby) -> None:
     volume = context.records.volume(request.volume)
     heads = standby_heads(context, request.heads)
+    if uses_parity(volume):
+        check_raid456(context, *heads)
     for head in heads:
         if context.node_status[head].online:
             check_service_head(context, head, volume)

@@ -10,7 +10,7 @@ from vastskyd.manager.rules.attachment import begin_detach, fence_dead_head
 from vastskyd.manager.rules.copy_changes import described
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.pools import new_pool
-from vastskyd.manager.state.backups import tasks_of
+from vastskyd.manager.state.backups import tasks_of, usable_heads
 from vastskyd.manager.state.capacity import wanted_copies
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.geometry import count_domains, substitutes
@@ -45,7 +45,7 @@ def create_restored_volume(
     name = task.work.volume.name
     if context.records.volume_named(name) is not None:
         raise ExistsError(f"there is a volume {name} already", hint="choose another name")
-    copies, layout = _geometry(context, original, task.copies)
+    copies, layout = _geometry(context, original, task)
     thin = original.thin and not older_hosts(context)
     policy = placement_policy(context, copies, layout)
     try:
@@ -82,14 +82,18 @@ def create_restored_volume(
 
 
 def _geometry(
-    context: PlanningContext, original: BackedUpVolume, copies: int
+    context: PlanningContext, original: BackedUpVolume, task: BackupTask
 ) -> tuple[int, Layout]:
-    """Returns the original's legs and layout, if all online hosts support them and `copies` is 0.
-    Parity adapts to the number of hosts, so that a smaller cluster can restore the backup."""
+    """Returns the original's legs and layout, if the hosts support them and the task names no
+    copies. Parity adapts to the number of hosts, so that a smaller cluster can restore it."""
+    copies = task.copies
     layout = next((each for each in Layout if each == original.layout), DEFAULT_LAYOUT)
     statuses = [context.node_status[node] for node in context.records.nodes]
     is_known = all(status.knows(layout) for status in statuses if status.online)
     if (allowed := LAYOUTS[layout].legs) and not copies:
+        heads = [task.wanted_head] if task.wanted_head else usable_heads(context, task.work.target)
+        if heads and all(context.node_status[head].lacks_raid456 for head in heads):
+            is_known = False
         domains = max(1, count_domains(context, allowed[0], now=True))
         copies, instead = next(
             (legs, each)
