@@ -134,24 +134,24 @@ _ORDER = [Health.REDUNDANT, Health.REBUILDING, Health.DEGRADED, Health.STALLED, 
 def _segment_health(
     context: PlanningContext, volume: Volume, segment: Segment, statuses: dict[ExtentId, LegStatus]
 ) -> tuple[Health, str]:
-    held = [e for e, f in statuses.items() if f.condition is LegCondition.HELD]
     of_segment = [leg.extent for leg in segment.legs]
-    waiting = [extent for extent in of_segment if extent in held]
+    own = {extent: statuses[extent] for extent in of_segment if extent in statuses}
+    waiting = [e for e, f in own.items() if f.condition is LegCondition.HELD]
     where = segment_name(volume, segment)
     if waiting:
         return Health.STALLED, f"{where}: writes wait for {_names(context, waiting)}"
     if segment.parity is not None:
         # These legs are given up late, because a rebuild copies all of them.
-        away = [e for e in of_segment if e in statuses and statuses[e].away]
+        away = [e for e, f in own.items() if f.away]
         if gone := [extent for extent in away if not reachable(context, extent)]:
             why = f"I/O waits until {_names(context, gone)} returns or times out"
             return Health.DEGRADED, f"{where}: {why}"
     if statuses:
         # A leg that md has dropped is lost, even before the manager has recorded it.
-        out = {e for e, f in statuses.items() if f.condition is LegCondition.OUT}
+        out = {e for e, f in own.items() if f.condition is LegCondition.OUT}
         out |= {
             e
-            for e, f in statuses.items()
+            for e, f in own.items()
             if f.condition is LegCondition.ABSENT and not reachable(context, e)
         }
         good = [leg.extent for leg in segment.legs if leg.state in GOOD and leg.extent not in out]

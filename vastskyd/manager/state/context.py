@@ -392,8 +392,8 @@ def disk_name(disk: Disk) -> str:
 def segment_name(volume: Volume, segment: Segment) -> str:
     """Returns what messages call the segment. Users do not know the index of a journal."""
     for each in volume.all_segments() if is_journal(segment.index) else ():
-        arrays = (each.parity, None if each.change is None else each.change.parity)
-        if any(parity is not None and parity.journal == segment.index for parity in arrays):
+        own, other = each.parity, each.change and each.change.parity
+        if (own and own.journal == segment.index) or (other and other.journal == segment.index):
             return f"the journal of segment {each.index}"
     return f"segment {segment.index}"
 
