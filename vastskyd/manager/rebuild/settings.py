@@ -8,6 +8,7 @@ from vastskyd.manager.rebuild.inventory_index import LocatedExtent
 from vastskyd.manager.rebuild.stores import confirmed_access, settle_stores
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.shares import is_share
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import Share
 from vastskyd.model.cluster.volume_settings import VolumeSettings, settings_of
@@ -32,6 +33,8 @@ def with_settings(
     copies += [(f.record.set_revision, f.record.settings) for f in found if f.record.settings]
     revision, newest = max(copies, key=lambda copy: copy[0], default=(0, VolumeSettings()))
     volume = msgspec.structs.replace(volume, **msgspec.structs.asdict(newest))
+    if not LAYOUTS[volume.layout].parity_legs:  # the layout may come from another segment's disk
+        volume = msgspec.structs.replace(volume, auto_legs=False)
     # A disk omits settings that do not fit, and so does a host of an older release.
     was_omitted = any(f.record.set_revision > revision for f in found if f.record.segment == 0)
     if volume.store is not None:

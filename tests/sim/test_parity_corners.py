@@ -1,0 +1,160 @@
+"""Tests volumes with parity where they meet rules that were made for mirrors."""
+
+import asyncio
+from typing import Any
+
+import msgspec
+import pytest
+
+from tests.sim import backups, full_pass
+from tests.sim.cluster import SimCluster
+from tests.sim.parity import create_parity, fill, hosts_of, parity_cluster
+from tests.sim.shapes import converged, simulate
+from tests.sim.test_maintenance import maintain
+from tests.sim.test_parity_changes_requests import RAID1, RAID5, check_geometry, new, refusal, to
+from tests.sim.test_scrub import flip
+from vastskyd.manager.rebuild.settings import with_settings
+from vastskyd.manager.rules import migration
+from vastskyd.manager.service import Manager
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
+from vastskyd.model.cluster.records import FailureDomain, Layout
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.units import MIB
+from vastskyd.node.agent import NodeAgent
+
+pytestmark = pytest.mark.long
+
+
+async def without_raid456(cluster: SimCluster, host: str) -> None:
+    cluster.world.hosts[host].kernel.has_raid456 = False
+    cluster.world.kill_daemon(host)
+    await asyncio.sleep(10)
+
+
+def test_maintenance_is_refused_for_a_host_with_more_legs_than_may_fail() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.ask(requests.SetCopiesApart(copies_apart=FailureDomain.DISK))
+        await create_parity(cluster, legs=4)
+        assert hosts_of(cluster, cluster.state_of("v").segments[0]).count("n2") == 2
+        said = await refusal(cluster, maintain("n2"), ConflictError)
+        assert "--force" in said
+        assert "--copies" not in said
+        assert "v is unavailable" in (await cluster.do(maintain("n2", force=True))).message
+
+    simulate(body, lambda: converged(1, 2, disks=2))
+
+
+def test_a_move_does_not_hide_a_mismatch() -> None:
+    async def is_reported(cluster: SimCluster) -> bool:
+        return any("does not match" in each for each in (await cluster.status()).problems)
+
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster, legs=3)
+        await cluster.attach(head="n1")
+        await fill(cluster, step=2)
+        flip(cluster, 0, 1, 3 * MIB)
+        await cluster.do(requests.ScrubVolume(volume="v"))
+        extent = cluster.state_of("v").segments[0].legs[0].extent
+        await cluster.do(requests.RetireDisk(disk=cluster.state().extents[extent].disk), 300)
+        assert await is_reported(cluster)
+        await cluster.do(requests.ScrubVolume(volume="v", rewrite_parity=True))
+        assert not await is_reported(cluster)
+
+    simulate(body, lambda: parity_cluster(2, 4))
+
+
+def test_waiting_moves_do_not_each_examine_all_volumes(monkeypatch: pytest.MonkeyPatch) -> None:
+    volumes, scans = PlanningContext.volumes, [0]
+    reconcile, managers = Manager._reconcile, []
+
+    async def noted(manager: Manager) -> None:
+        managers.append(manager)
+        await reconcile(manager)
+
+    def counted(context: PlanningContext) -> Any:
+        scans[0] += 1
+        return volumes(context)
+
+    async def body(cluster: SimCluster) -> None:
+        for number in range(8):
+            await create_parity(cluster, f"v{number}", 8 * MIB)
+            await cluster.attach(f"v{number}", "n1")
+        await cluster.ask(requests.FailDisk(disk=next(iter(cluster.state().disks))))
+        await asyncio.sleep(5)
+        context = full_pass._fresh_context(managers[-1])
+        assert len(context.volumes()) == 8
+        monkeypatch.setattr(PlanningContext, "volumes", counted)
+        migration.migrate_legs(context)
+        assert scans[0] < 8
+
+    monkeypatch.setattr(Manager, "_reconcile", noted)
+    simulate(body, lambda: parity_cluster(3, disk_bytes=256 * MIB))
+
+
+def test_an_older_host_with_a_leg_prevents_a_conversion(monkeypatch: pytest.MonkeyPatch) -> None:
+    """If it returned, the metadata of its leg would name a layout that it cannot decode."""
+    content = NodeAgent._content
+
+    def as_older(agent: NodeAgent) -> object:
+        revision, parts, found = content(agent)
+        layouts = {"layouts": (*BASIC_LAYOUTS, Layout.MIRROR)} if agent._node == "n4" else {}
+        return revision, parts | layouts, found
+
+    async def body(cluster: SimCluster) -> None:
+        for name in "vw":
+            await cluster.create(name)
+        name = next(n for n in "vw" if "n4" in hosts_of(cluster, cluster.state_of(n).segments[0]))
+        await cluster.attach(name, "n1")
+        cluster.world.power_cut("n4")
+        await asyncio.sleep(15)
+        convert = requests.SetLayout(volume=name, layout=RAID5, legs=3)
+        assert "not supported on n4" in await refusal(cluster, convert, ConflictError)
+
+    monkeypatch.setattr(NodeAgent, "_content", as_older)
+    simulate(body, lambda: parity_cluster(4, 4))
+
+
+def test_a_standby_head_needs_raid456() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await without_raid456(cluster, "n3")
+        standby = (NodeId("n3"),)
+        await create_parity(cluster, "p")
+        await create_parity(cluster, layout=RAID1, standby=standby)
+        for request in (
+            new(standby=standby),
+            requests.SetStandby(volume="p", heads=standby),
+            to(RAID5),
+        ):
+            assert "on n3: `modprobe raid456`" in await refusal(cluster, request, ConflictError)
+
+    simulate(body, parity_cluster)
+
+
+def test_a_head_without_raid456_restores_a_mirror() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster)
+        await cluster.attach(head="n1")
+        await backups.write(cluster, *range(backups.GRAINS))
+        await backups.add_target(cluster)
+        await cluster.do(backups.BACK_UP, 900)
+        await without_raid456(cluster, "n3")
+        job = await cluster.do(requests.RestoreBackup(backup="v", name="r", head="n3"), 300)
+        assert "it had 3 legs of layout raid5" in job.message
+        check_geometry(cluster, RAID1, 2, "r")
+
+    backups.simulate(body, lambda: parity_cluster(36, disk_bytes=256 * MIB))
+
+
+def test_a_rebuild_drops_auto_legs_of_a_mirror() -> None:
+    """The disks of different segments can disagree if some were offline during a change."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create("v")
+        volume = cluster.state_of("v")
+        stale = msgspec.structs.replace(volume, auto_legs=True)
+        assert not with_settings(volume, stale, (), None, has_missing_disk=True)[0].auto_legs
+
+    simulate(body, parity_cluster)
