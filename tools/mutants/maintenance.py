@@ -14,7 +14,10 @@ MUTANTS = (
         "maintenance-of-two-hosts-at-once",
         "the next host may go although the one before is about to",
         _RULE,
-        ("not released.isdisjoint(hosts.values())", "False"),
+        (
+            "not released.isdisjoint(context.node_of(leg.extent) for leg in segment.all_legs())",
+            "False",
+        ),
         f"{_TESTS}::test_a_script_that_reboots_all_hosts_does_not_take_the_next_one_too_early",
     ),
     mutant(
