@@ -47,6 +47,38 @@ def test_maintenance_is_refused_for_a_host_with_more_legs_than_may_fail() -> Non
     simulate(body, lambda: converged(1, 2, disks=2))
 
 
+@pytest.mark.parametrize("has_dropped", [False, True], ids=["current", "stale"])
+def test_a_dead_head_is_removed_only_after_the_other_legs_were_checked(has_dropped: bool) -> None:
+    """Its leg is needed if it had dropped another one without reporting that."""
+
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster, legs=4)
+        journal = hosts_of(cluster, cluster.state_of("v").journals[0])
+        head = next(host for host in journal if host != "n1")
+        dropped = next(host for host in ("n1", "n2", "n3", "n4") if host not in journal)
+        await cluster.attach(head=head)
+        await fill(cluster)
+        if has_dropped:
+            cluster.world.network.cut_control(head, "n1")
+            for network in range(len(cluster.world.hosts[head].addresses)):
+                cluster.world.network.cut_data(head, dropped, network)
+            await fill(cluster)
+            assert len(cluster.state_of("v").segments[0].in_sync()) == 4
+        cluster.world.power_cut(head)
+        cluster.world.heal()
+        await asyncio.sleep(40)
+        removal = requests.RemoveNode(node=NodeId(head))
+        assert "volume failover v" in await refusal(cluster, removal, ConflictError)
+        if has_dropped:
+            cluster.power_on(head)
+        await cluster.do(requests.FailoverVolume(volume="v", head=NodeId("n1")), 300)
+        await cluster.checker.read_all("n1", "v")
+        if not has_dropped:
+            await cluster.ask(removal)
+
+    simulate(body, lambda: parity_cluster(2, 4))
+
+
 def test_a_move_does_not_hide_a_mismatch() -> None:
     async def is_reported(cluster: SimCluster) -> bool:
         return any("does not match" in each for each in (await cluster.status()).problems)

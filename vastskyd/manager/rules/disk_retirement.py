@@ -13,7 +13,7 @@ from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import SERVING, Disk, DiskState, LegState, Segment, Severity
-from vastskyd.model.errors import BusyError, CancelledError, ConflictError
+from vastskyd.model.errors import BusyError, CancelledError, ConflictError, VastskyError
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.state.quorum import spare_legs
 from vastskyd.model.state.reported_state import ExtentCondition
@@ -32,6 +32,8 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
             f"{disk.node} is unreachable, and {disk_name(disk)} holds {sole_data(context, lost)}",
             hint=host_hint(disk.node, lost),
         )
+    if context.is_dead(disk.node):
+        check_parity_legs(context, disk, BusyError)
     alone = sorted(
         {volume.name for volume, s, _ in legs if not LAYOUTS[volume.layout_of(s)].redundant}
     )
@@ -70,6 +72,23 @@ def volumes_only_on(context: PlanningContext, disk: Disk) -> list[str]:
             and depends_on(context, segment, disk.node)
         }
     )
+
+
+def check_parity_legs(context: PlanningContext, disk: Disk, error: type[VastskyError]) -> None:
+    """Raises `error` if a lost head may have dropped a parity leg without reporting that. The leg
+    on this disk would then be needed, and only assembling the array tells."""
+    for volume, segment, leg in legs_on(context, disk):
+        on = volume.attachment
+        is_head_dead = on is not None and context.is_dead(on.head)
+        is_written = segment.parity is not None and segment.initialised
+        if is_written and leg.state in CURRENT and (volume.unclean or is_head_dead):
+            verb = "attach" if volume.user_attachment() is None else "failover"
+            raise error(
+                f"{disk.node} is unreachable, and volume {volume.name} may need its leg there:"
+                " the other legs have not been checked since the volume lost its head",
+                hint=f"`vastskyctl volume {verb} {volume.name} HEAD` checks them; if that waits,"
+                f" restore {disk.node}, or delete the volume",
+            )
 
 
 def depends_on(context: PlanningContext, segment: Segment, node: NodeId) -> bool:

@@ -12,6 +12,7 @@ from vastskyd.manager.rules.attachment import fence_dead_head
 from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.disk_retirement import (
     CURRENT,
+    check_parity_legs,
     host_hint,
     remove_disk,
     sole_data,
@@ -100,6 +101,8 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
             f"{node} is unreachable and holds {sole_data(context, lost)}",
             hint=host_hint(node, lost),
         )
+    for disk in disks:
+        check_parity_legs(context, disk, ConflictError)
     if trusted := sorted({name for disk in disks for name in _only_trusted_on(context, disk)}):
         raise ConflictError(
             f"{node} is unreachable and holds the only copy of {', '.join(trusted)} that is known"
