@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from itertools import count, takewhile
 from multiprocessing import get_context
 
-from tests.sim import clone_storm, lossy_storm, season, served_storm, storm
+from tests.sim import clone_storm, lossy_storm, power_storm, season, served_storm, storm
 from tests.sim.season import Mode
 
 STORMS = {
@@ -25,6 +25,7 @@ STORMS = {
     "clones": clone_storm.run,
     "served": served_storm.run,
     "parity-storm": storm.ParityStorm.run_seed,
+    "parity-power": power_storm.PowerStorm.run_seed,
     "parity-lossy": lossy_storm.LossyParityStorm.run_seed,
     "parity-clones": clone_storm.ParityCloneStorm.run_seed,
 }

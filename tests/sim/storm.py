@@ -63,6 +63,7 @@ class Storm:
     disk_bytes = DISK_BYTES
     several_managers = True
     with_parity = False
+    storm_s = STORM_S
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -121,7 +122,7 @@ class Storm:
 
     async def _storm(self) -> None:
         cluster = self.cluster
-        self.ends_s = self.world.now_s() + STORM_S
+        self.ends_s = self.world.now_s() + self.storm_s
         self.world.plan = Weather(
             self.world.rng("plan"), self.probabilities, until_s=self.ends_s, delay_max_s=4.0
         )

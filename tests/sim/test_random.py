@@ -43,7 +43,7 @@ def test_services_follow_their_volumes(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("mode", ["parity-storm", "parity-lossy", "parity-clones"])
+@pytest.mark.parametrize("mode", [mode for mode in STORMS if mode.startswith("parity-")])
 @pytest.mark.parametrize("seed", range(1, 7))
 def test_random_faults_with_parity(mode: str, seed: int) -> None:
     try:
