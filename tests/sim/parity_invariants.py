@@ -83,13 +83,11 @@ class NothingStaysSuspended:
     def look(self, arrays: list[ParityArray]) -> None:
         now_s = self._world.now_s()
         suspended = [
-            (each, (array.window, each.held))
+            (array, ranges)
             for array in arrays
             if array.kernel.host not in self._world.daemons
             and array.kernel.host not in self._world.network.frozen
-            and not any(member.pending for member in array.devices())
-            for each in (array, array.journal.member.block)
-            if isinstance(each, FakeArray) and (array.window or each.held != (0, 0))
+            and (ranges := _suspended_while_idle(array))
         ]
         self._since_s = {key: self._since_s.get(key, now_s) for key in suspended}
         for (array, ranges), since_s in list(self._since_s.items()):
@@ -99,6 +97,14 @@ class NothingStaysSuspended:
                     f"NothingStaysSuspended, at {now_s:.1f} s: {array.name} on {array.kernel.host}"
                     f" has suspended {ranges} since {since_s:.1f} s"
                 )
+
+
+def _suspended_while_idle(array: ParityArray) -> tuple[range, ...]:
+    journal = array.journal.member.block
+    assert isinstance(journal, FakeArray)
+    if any(member.pending for member in (*array.members, *journal.members)):
+        return ()
+    return tuple(filter(None, (array.window, range(*array.held), range(*journal.held))))
 
 
 async def watch_parity(cluster: SimCluster) -> None:

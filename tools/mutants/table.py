@@ -11,6 +11,7 @@ from tools.mutants import (
     managers,
     mending,
     objects,
+    parity,
     progress,
     quorum,
     recovery,
@@ -34,4 +35,5 @@ MUTANTS = (
     *progress.MUTANTS,
     *objects.MUTANTS,
     *stores.MUTANTS,
+    *parity.MUTANTS,
 )
