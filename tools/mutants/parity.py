@@ -30,7 +30,7 @@ MUTANTS = (
         "a sync advances without suspending the writes to its rows",
         "vastskyd/kernel/md/windows.py",
         (('            _set(md, "suspend_hi", limit * data_legs)\n', ""),),
-        (f"tests/{_WINDOWS}",),
+        ("tests/contract/test_on_real_kernel.py::test_on_a_real_kernel",),
         lab=True,
         narrow=_WINDOWS,
     ),
