@@ -6,11 +6,43 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.invariants import Invariants
+from tests.sim.parity import hosts_of
 from tests.sim.parity_invariants import IDLE_LOOK_EVERY_S, SUSPENDED_MAX_S
-from tests.sim.test_parity_head import GRAINS, array_of, by_role, locate, run, verify, without
+from tests.sim.test_parity_head import (
+    GRAINS,
+    array_of,
+    by_role,
+    fail_over,
+    locate,
+    run,
+    verify,
+    without,
+)
 from vastskyd.model.units import MIB
 
 pytestmark = pytest.mark.long
+
+
+def test_a_torn_row_does_not_change_the_block_beside_the_write() -> None:
+    """The write reaches one of its two legs, and the row's other block is lost with the head."""
+
+    async def body(cluster: SimCluster) -> None:
+        head, _, other = by_role(cluster)
+        world, stripes = cluster.world, array_of(cluster, head).stripes
+        slot = hosts_of(cluster, cluster.state_of("v").segments[0]).index(head)
+        row = next(row for row in range(1, 4) if stripes.slot(row, 0) == slot)
+        number = 2 * row  # the row's second block, since the array begins with a guard
+        assert await cluster.checker.write(head, "v", number)
+        for network in range(len(world.hosts[head].addresses)):
+            world.network.cut_data(head, other, network)
+        write = cluster.spawn(cluster.checker.write(head, "v", number))
+        await asyncio.sleep(0.5)
+        world.power_cut(head)
+        assert not await write
+        world.heal()
+        await fail_over(cluster)
+
+    run(body)
 
 
 def test_a_write_to_a_row_that_is_being_rebuilt_survives_a_replay() -> None:

@@ -5,7 +5,10 @@ from tools.mutants.mutant import Mutant, mutant
 _MEMBERS = "vastskyd/kernel/md/parity_members.py"
 _LAYOUT = "vastskyd/head/planning/layouts/parity.py"
 _ATTACH = "vastskyd/manager/rules/attachment_states.py"
-_WINDOWS = "contract/test_md_windows.py::test_a_rebuild_stays_in_its_windows_and_writes_wait_briefly"
+_WINDOWS = (
+    "contract/test_md_windows.py::test_a_rebuild_stays_in_its_windows_and_writes_wait_briefly"
+)
+_ROWS = "tests/sim/test_parity_invariants.py"
 _HEAD = "tests/sim/test_parity_head.py"
 _FAULTS = "tests/sim/test_parity_faults.py"
 
@@ -15,15 +18,14 @@ MUTANTS = (
         "an array starts without a replay, so a power cut leaves the write hole open",
         _MEMBERS,
         ("replays = journal is not None and", "replays = False and"),
-        f"{_HEAD}::test_power_cut_of_a_head_with_a_leg_and_a_journal_copy[raid5-1]",
+        f"{_ROWS}::test_a_torn_row_does_not_change_the_block_beside_the_write",
     ),
     mutant(
         "parity-no-windows",
         "a row that is being rebuilt accepts writes, which bypass the journal",
         "vastskyd/simulator/kernel/parity.py",
         ("return grain in self.window or ", "return "),
-        "tests/sim/test_parity_invariants.py"
-        "::test_a_write_to_a_row_that_is_being_rebuilt_survives_a_replay",
+        f"{_ROWS}::test_a_write_to_a_row_that_is_being_rebuilt_survives_a_replay",
     ),
     Mutant(
         "parity-no-windows-real",
@@ -38,7 +40,7 @@ MUTANTS = (
         "parity-stale-leg",
         "an array starts with a leg that the previous head had dropped",
         _MEMBERS,
-        ("if one.number in working(last) and one.state.events + 1 >= state.events", ""),
+        ("key=lambda one: (-one.state.events,", "key=lambda one: (one.state.events,"),
         f"{_HEAD}::test_a_stale_leg_makes_the_new_head_wait_for_another[0]",
     ),
     Mutant(
@@ -49,7 +51,7 @@ MUTANTS = (
             ("in legs.items() if one.is_complete}", "in legs.items()}"),
             ("for one in later if not one.is_complete}", "for one in later if False}"),
         ),
-        (f"{_HEAD}::test_power_cut_during_a_rebuild[raid5-0]",),
+        ("tests/sim/test_parity_fake.py::test_stale_and_partly_rebuilt_legs_are_left_out",),
     ),
     mutant(
         "parity-drop-below-quorum",
@@ -73,7 +75,7 @@ MUTANTS = (
         "a forced teardown fails legs while others can still record that",
         "vastskyd/head/planning/teardown.py",
         ("    if observed.parity_arrays(volume):\n", "    if False:\n"),
-        f"{_HEAD}::test_a_head_that_stops_by_force_records_no_failures",
+        "tests/head/test_parity.py::test_a_forced_teardown_holds_all_legs_before_it_fails_any",
     ),
     mutant(
         "parity-used-legs",
@@ -82,12 +84,15 @@ MUTANTS = (
         ("zeroed=zeroed", "zeroed=True"),
         f"{_HEAD}::test_a_copy_that_restarts_on_torn_rows_gets_right_parity[0]",
     ),
-    mutant(
+    Mutant(
         "parity-set-below-quorum",
         "the manager commits fewer legs than the data needs",
         "vastskyd/model/state/quorum.py",
-        ("if len(committed) - len(out) >= segment.parity.data_legs else {}", ""),
-        f"{_HEAD}::test_own_disk_refuses_a_write_without_redundancy[raid5]",
+        (
+            ("if len(committed) - len(out) >= segment.parity.data_legs else {}", ""),
+            ("recovery_quorum(len(left), segment.parity)", "recovery_quorum(len(left))"),
+        ),
+        (f"{_HEAD}::test_own_disk_refuses_a_write_without_redundancy[raid5]",),
     ),
     mutant(
         "parity-forced-attach",
