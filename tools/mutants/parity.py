@@ -133,7 +133,7 @@ MUTANTS = (
         "parity-switching-off",
         "a host is released although the others have too few legs",
         "vastskyd/manager/rules/switch_off.py",
-        ("for extent in complete)) >= 0", "for extent in complete)) >= -1"),
+        ("for extent in others))\n", "for extent in others)) + 1\n"),
         f"{_FAULTS}::test_host_is_not_released_while_another_leg_is_lost",
     ),
 )
