@@ -116,3 +116,12 @@ async def test_an_array_is_writable_once_its_pending_resync_has_begun(
     assert (tmp_path / "array_state").read_text().startswith("active")
     assert float((tmp_path / "safe_mode_delay").read_text()) == SAFE_MODE_DELAY_S
     assert pending == []
+
+
+@pytest.mark.parametrize(("page_bytes", "supported"), [(4096, True), (16384, False)])
+def test_parity_needs_pages_of_4_kib(
+    monkeypatch: pytest.MonkeyPatch, page_bytes: int, supported: bool
+) -> None:
+    monkeypatch.setattr("vastskyd.kernel.modules.missing", lambda _: [])
+    monkeypatch.setattr("mmap.PAGESIZE", page_bytes)
+    assert LinuxMd(CallsHere()).supports_parity() is supported

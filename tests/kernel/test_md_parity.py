@@ -32,7 +32,7 @@ def chosen(members: str, *, force: bool) -> str | None:
     found = {text[0].lower(): member(text) for text in members.split(", ")}
     journal = found.pop("j", None)
     try:
-        start = choose("v", found, journal, force=force)
+        start = choose("v", found, journal, force=force, any_journal=force)
     except ConflictError:
         return None
     assert start.state.journal == start.journal_number == 3

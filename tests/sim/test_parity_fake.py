@@ -55,7 +55,9 @@ class Bench:
         journal = await self.md.assemble(JOURNAL_UUID, "j", self.paths(-1))
         await self.md.make_writable(journal)
         paths = self.paths(*legs)
-        await self._use(await self.md.assemble_parity(UUID, "a", paths, journal, force=force))
+        await self._use(
+            await self.md.assemble_parity(UUID, "a", paths, journal, force=force, any_journal=force)
+        )
 
     async def _use(self, device: str) -> None:
         array = self.host.kernel.find(device)

@@ -117,7 +117,14 @@ class Md(Protocol):
         """
 
     async def assemble_parity(
-        self, uuid: str, name: str, legs: tuple[str, ...], journal: str, *, force: bool = False
+        self,
+        uuid: str,
+        name: str,
+        legs: tuple[str, ...],
+        journal: str,
+        *,
+        force: bool = False,
+        any_journal: bool = False,
     ) -> str:
         """Assembles a parity array and returns its path. This replays the journal, so the previous
         head must be fenced and `journal` writable. It waits as long as the replay makes progress.
@@ -129,9 +136,11 @@ class Md(Protocol):
         undo later writes.
 
         `force` restores an array that was `broken` by too many failed legs, from the legs that it
-        last worked with. That is safe if `legs` has the whole committed set, and admits no other
-        stale legs. It also formats a journal that is known to be stale, and accepts one that had
-        failed although legs are missing.
+        last worked with. That is safe if `legs` has the whole committed set with readable
+        superblocks, and then admits no other stale legs.
+
+        `any_journal` formats a journal that is known to be stale, and accepts one that had failed
+        although legs are missing. Rows that were being written may then be wrong.
 
         If the array was broken or its journal formatted, and it has all its legs, it recomputes its
         parity: once writable, it has a `paused` resync.

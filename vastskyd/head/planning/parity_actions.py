@@ -5,7 +5,7 @@ from contextlib import suppress
 from vastskyd.head.planning.actions import DeviceAction, former_members
 from vastskyd.model.cluster.parity import Parity, array_number
 from vastskyd.model.device_names import array_uuid
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import ConflictError, DeviceError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.segment_layout import leg_data_length
 from vastskyd.ports.host import Kernel
@@ -69,7 +69,8 @@ class AssembleParity(StartParity, frozen=True):
     If md finds too few of them current, it also gets the `others`: the previous head may have
     rebuilt one before the manager recorded that. Finally, an array that md has recorded as failed
     is restored from its newest legs. That waits for the hosts of `missing` legs of the set, which
-    may be newer, unless the user has `forced` the attach.
+    may be newer, and for legs with an unreadable superblock, unless the user has `forced` the
+    attach. Only then is a journal accepted that may leave rows with wrong parity.
     """
 
     others: tuple[str, ...]
@@ -82,14 +83,26 @@ class AssembleParity(StartParity, frozen=True):
             with suppress(ConflictError):
                 await md.assemble_parity(self.uuid, self.name, legs, self.journal)
                 return
-        if self.missing and not self.forced:
+        lacks = await self._lacks(kernel)
+        if lacks and not self.forced:
             raise ConflictError(
                 f"segment {self.segment}: fewer than {self.parity.data_legs} of the connected legs"
-                f" are up to date; waiting for {', '.join(self.missing)}"
+                f" are up to date; {lacks}"
             )
         # In the absence of a newer leg, one that has long left the set could pass for the newest.
-        legs = self.legs if self.missing else all_legs
-        await md.assemble_parity(self.uuid, self.name, legs, self.journal, force=True)
+        legs = self.legs if lacks else all_legs
+        await md.assemble_parity(
+            self.uuid, self.name, legs, self.journal, force=True, any_journal=self.forced
+        )
+
+    async def _lacks(self, kernel: Kernel) -> str:
+        """Returns why md cannot compare all legs of the set; empty if it can."""
+        if self.missing:
+            return f"waiting for {', '.join(self.missing)}"
+        with suppress(DeviceError):
+            if await former_members(kernel, self.uuid, self.legs) == self.legs:
+                return ""
+        return "an in-sync leg has no readable superblock"
 
 
 class ResumeSync(DeviceAction, frozen=True):

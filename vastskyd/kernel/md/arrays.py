@@ -9,6 +9,7 @@ import asyncio
 import errno
 import fcntl
 import logging
+import mmap
 import os
 import weakref
 from collections.abc import Awaitable, Callable
@@ -48,6 +49,8 @@ _REPLAY_TIMEOUT_S = 24 * 3600.0
 BUSY_TIMEOUT_S = 3.0
 BUSY_RETRY_S = 0.05
 _RESYNC_TRIES = 100
+# md refuses a journal with any other page size (drivers/md/raid5-cache.c, r5l_init_log).
+_JOURNAL_PAGE_BYTES = 4096
 
 # How long an array stays marked as active after its last write. md's default is 0.2 s. Each later
 # write would wait for a superblock on every leg, and cause another one afterwards. The bitmap keeps
@@ -120,6 +123,8 @@ class LinuxMd:
         return await self._make([*how, _NO_LOG] if all_are else how, list(whole))
 
     def supports_parity(self) -> bool:
+        if mmap.PAGESIZE != _JOURNAL_PAGE_BYTES:
+            return False
         self._has_parity = self._has_parity or not modules.missing(["raid456"])
         return self._has_parity
 
@@ -137,9 +142,18 @@ class LinuxMd:
         return await self._make_parity(uuid, name, journal, prepare)
 
     async def assemble_parity(
-        self, uuid: str, name: str, legs: tuple[str, ...], journal: str, *, force: bool = False
+        self,
+        uuid: str,
+        name: str,
+        legs: tuple[str, ...],
+        journal: str,
+        *,
+        force: bool = False,
+        any_journal: bool = False,
     ) -> str:
-        prepare = partial(parity.prepare_members, uuid, name, legs, journal, force=force)
+        prepare = partial(
+            parity.prepare_members, uuid, name, legs, journal, force=force, any_journal=any_journal
+        )
         return await self._make_parity(uuid, name, journal, prepare)
 
     async def _make_parity(

@@ -18,6 +18,8 @@ from vastskyd.kernel.md import superblock
 from vastskyd.kernel.md.superblock import ArrayState, ParityMember
 from vastskyd.model.errors import ConflictError
 
+_HINT = "attach the volume with `--force`; stripes that were being written may then be wrong"
+
 
 class Start(msgspec.Struct, frozen=True):
     """The legs to use, and the state that their superblocks and the journal's must have.
@@ -30,7 +32,12 @@ class Start(msgspec.Struct, frozen=True):
 
 
 def choose(
-    name: str, legs: Mapping[str, ParityMember], journal: ParityMember | None, *, force: bool
+    name: str,
+    legs: Mapping[str, ParityMember],
+    journal: ParityMember | None,
+    *,
+    force: bool,
+    any_journal: bool,
 ) -> Start:
     """`journal` is None if it is blank. Raises ConflictError if the array cannot start."""
     complete = {leg: one for leg, one in legs.items() if one.is_complete}
@@ -61,7 +68,9 @@ def choose(
     if len(current) < needed:
         raise ConflictError(f"array {name} needs {needed} current legs, and has {len(current)}")
     whole = len(current) == last.slots
-    replays = journal is not None and _may_replay(name, journal, state, whole=whole, force=force)
+    replays = journal is not None and _may_replay(
+        name, journal, state, whole=whole, force=any_journal
+    )
     number = _journal_number(journal, state)
     suspect = broken or not replays or state.journal is None
     # Without all legs there is nothing to compare the parity with, and md would refuse to start.
@@ -77,11 +86,13 @@ def _may_replay(
         # When the journal fails, md still writes the rows in flight to the legs
         # (drivers/md/raid5-cache.c, r5l_log_endio). A replay can leave their parity wrong.
         if not whole and not force:
-            raise ConflictError(f"array {name} needs all its legs, because its journal had failed")
+            raise ConflictError(
+                f"array {name} needs all its legs, because its journal had failed", hint=_HINT
+            )
         return True
     is_stale = journal.state.events + 1 < state.events
     if is_stale and not force:
-        raise ConflictError(f"the journal of array {name} is stale")
+        raise ConflictError(f"the journal of array {name} is stale", hint=_HINT)
     return not is_stale
 
 

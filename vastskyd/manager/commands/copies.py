@@ -214,7 +214,8 @@ def check_raid456(context: PlanningContext, *heads: NodeId) -> None:
         if context.node_status[head].lacks_raid456:
             raise ConflictError(
                 f"the kernel of {head} has no raid456 module, which volumes with parity need",
-                hint=f"on {head}: `modprobe raid456` says why; or use another head",
+                hint=f"on {head}: `modprobe raid456` says why, unless the kernel's page size is"
+                " not 4 KiB; or use another head",
             )
 
 

@@ -67,20 +67,34 @@ class FakeParityMd(FakeMd):
             return await self._make(f"create {name}", self._create(new, blocks))
 
     async def assemble_parity(
-        self, uuid: str, name: str, legs: tuple[str, ...], journal: str, *, force: bool = False
+        self,
+        uuid: str,
+        name: str,
+        legs: tuple[str, ...],
+        journal: str,
+        *,
+        force: bool = False,
+        any_journal: bool = False,
     ) -> str:
         async with self._door.step("md.assemble_parity"):
             if (running := self._by_uuid(uuid)) is not None:
                 return running.path
             blocks = [self._kernel.find(leg) for leg in legs]
             device = self._unused_journal(journal)
-            work = self._prepare(uuid, name, blocks, device, force=force)
+            work = self._prepare(uuid, name, blocks, device, force=force, any_journal=any_journal)
             what, key = f"write the superblocks of {name}", f"md:{uuid}"
             chosen, log = await self._kernel.call(what, work, CALL_TIMEOUT_S, exclusive_key=key)
             return await self._make(f"assemble {name}", self._assemble_parity(chosen, log, device))
 
     async def _prepare(
-        self, uuid: str, name: str, blocks: list[Block], journal: Block, *, force: bool
+        self,
+        uuid: str,
+        name: str,
+        blocks: list[Block],
+        journal: Block,
+        *,
+        force: bool,
+        any_journal: bool,
     ) -> tuple[list[FoundLeg], JournalSuper]:
         """Follows prepare_members in kernel/md/parity.py; the real code chooses the legs."""
         found = {leg.block.name: leg for leg in await find_legs(uuid, blocks)}
@@ -88,7 +102,9 @@ class FakeParityMd(FakeMd):
         if log is not None and log.array.array_uuid != uuid:
             raise ConflictError(f"the journal of array {name} belongs to another array")
         members = {device: _as_member(leg.super) for device, leg in found.items()}
-        start = choose(name, members, log and _as_member(log.array), force=force)
+        start = choose(
+            name, members, log and _as_member(log.array), force=force, any_journal=any_journal
+        )
         shared = replace(found[start.legs[0]].super, member=JOURNAL_MEMBER)
         tail = self._kernel.rng.getrandbits(32) if log is None or not start.replays else log.tail
         if (levelled := JournalSuper(_with_state(shared, start.state), tail)) != log:
