@@ -3,6 +3,7 @@
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import SERVING, Attachment, Segment, Volume
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import spare_legs
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, VolumeStatus
@@ -72,9 +73,13 @@ def recorded_legs(context: PlanningContext, segment: Segment) -> set[ExtentId]:
 
 
 def lacks_legs(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether the head has not started a segment that has an unreachable in-sync leg."""
+    """Returns whether the head has not started a segment that has an unreachable in-sync leg,
+    or has refused the legs or the journal of a parity segment."""
     status = volume_status(context, volume)
     waiting = set() if status is None else {s.index for s in status.segments if not s.created}
+    is_refused = status is not None and status.error_code == ConflictError.code
+    if is_refused and any(s.parity and s.index in waiting for s in volume.segments):
+        return True
     legs = (
         extent for s in required_segments(volume) if s.index in waiting for extent in s.in_sync()
     )
