@@ -102,9 +102,8 @@ class FakeParityMd(FakeMd):
         if log is not None and log.array.array_uuid != uuid:
             raise ConflictError(f"the journal of array {name} belongs to another array")
         members = {device: _as_member(leg.super) for device, leg in found.items()}
-        start = choose(
-            name, members, log and _as_member(log.array), force=force, any_journal=any_journal
-        )
+        witness = None if log is None else _as_member(log.array)
+        start = choose(name, members, witness, force=force, any_journal=any_journal)
         shared = replace(found[start.legs[0]].super, member=JOURNAL_MEMBER)
         tail = self._kernel.rng.getrandbits(32) if log is None or not start.replays else log.tail
         if (levelled := JournalSuper(_with_state(shared, start.state), tail)) != log:
