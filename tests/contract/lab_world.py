@@ -124,6 +124,12 @@ class LabWorld:
         self._refusing.add(device)
         await self._reinstate(device)
 
+    async def slow_down_writes(self, device: str, delay_ms: int) -> None:
+        _, sectors, _, *place = self._tables[device].split()
+        below = " ".join(place)
+        await self._load(device, f"0 {sectors} delay {below} 0 {below} {delay_ms}")
+        await self._reinstate(device)
+
     async def mend_path(self, device: str) -> None:
         await self._load(device, self._tables[device])
         if device in self._refusing:

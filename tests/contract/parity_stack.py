@@ -15,7 +15,8 @@ from vastskyd.ports.md import CheckStatus, MdArray, MemberState, ParityGeometry
 
 SEGMENT = 5
 JOURNAL = JOURNAL_INDEXES[3]
-UUID = device_names.array_uuid(VOLUME, array_number(SEGMENT, Parity(2, 1, JOURNAL)))
+NUMBER = array_number(SEGMENT, Parity(data_legs=2, parity_legs=1, journal=JOURNAL))
+UUID = device_names.array_uuid(VOLUME, NUMBER)
 JOURNAL_UUID = device_names.array_uuid(VOLUME, JOURNAL)
 JOURNAL_BYTES = 8 * MIB
 NAME = "v-p5003"

@@ -155,7 +155,9 @@ async def test_a_rebuilding_leg_is_neither_needed_nor_assembled(world: World) ->
     assert await stack.states() == [IN_SYNC, IN_SYNC, None]
     await stack.md.make_writable(stack.array)
     await stack.md.add(stack.array, last.device, fresh=True)
+    await assert_stays_paused(stack, "recover")
     await stack.drop(last)
+    await stack.until(lambda array: is_settled(array) and not array.paused)
     assert await stack.is_intact()
 
 

@@ -53,6 +53,7 @@ def chosen(members: str, *, force: bool) -> str | None:
         pytest.param("a 8 abcj, b 8 abcj, j 6 abcj", None, "ab blank", id="stale journal"),
         pytest.param("a 3 abcj, b 6 bcj, c 9 c, j 8 cj", None, "bc", id="broken"),
         pytest.param("A 7 acj, b 6 abcj, c 7 acj, j 7 acj", None, "bc", id="broken in a rebuild"),
+        pytest.param("A 6 abcj, b 6 abcj, c 7 acj, j 7 acj", None, "bc", id="and its leg held"),
         pytest.param("a 6 abcj, b 6 abcj, c 6 abcj, j 9 j", None, "abc resync", id="all failed"),
         pytest.param("a 9 abc, b 9 abc, c 9 abc, j 6 abcj", "abc resync", "abc resync", id="log"),
         pytest.param("a 9 abc, b 9 abc, j 6 abcj", None, "ab", id="log and leg"),

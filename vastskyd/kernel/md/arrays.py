@@ -277,6 +277,9 @@ class LinuxMd:
         goes_on = "faulty" not in (sysfs.attribute(state) or "faulty")
         if goes_on and await self._member(array, member) is MemberState.FAULTY:
             await fail_leg.fail(array, member)  # it has bad blocks, but md considers it in sync
+        if attributes.journal_of(array):
+            vacate = partial(parity.vacate_slot, member=member)
+            await self._scrub("sync", f"remove {member} from {device}", device, vacate)
         await self._until_free(
             lambda: self._write(device, state, "remove", f"remove {member}"),
             f"{member} is still used by {device}",

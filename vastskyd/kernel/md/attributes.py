@@ -86,8 +86,10 @@ def array(kernel_name: str) -> MdArray | None:
 
 def _array_number(leg: LegName, journal: str) -> int:
     log = _leg(members(journal)) if journal else None
-    # Only the journal's index is part of the number.
-    return array_number(leg.segment, log and Parity(0, 0, journal=log.segment))
+    if log is None:
+        return leg.segment
+    # The numbers of legs are not part of it.
+    return array_number(leg.segment, Parity(data_legs=0, parity_legs=0, journal=log.segment))
 
 
 def _with_parity(found: MdArray, array: str, journal: str) -> MdArray:

@@ -123,6 +123,15 @@ def add(array: str, leg: str) -> None:
         sysfs.write_attribute(md / "sync_action", "idle")
 
 
+def vacate_slot(array: str, member: str) -> None:
+    """Lets md take a failed leg out of its slot, which it does only between syncs. A paused sync
+    does not notice the failure (drivers/md/md.c, md_do_sync), so it is stopped."""
+    directory = attributes.member_directory(array, member)
+    failed = "faulty" in (sysfs.attribute(directory / "state") or "")
+    if failed and (sysfs.attribute(directory / "slot") or "").isdigit():
+        sysfs.write_attribute(attributes.directory(array) / "sync_action", "idle")
+
+
 def is_scrubbing(array: str, action: str) -> bool:
     """Returns whether the array runs this check or repair from its beginning. Raises if none can be
     started. One that another program has started elsewhere is stopped."""

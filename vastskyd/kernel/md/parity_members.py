@@ -45,8 +45,9 @@ def choose(
         raise ConflictError(f"array {name} has no leg with its data")
 
     def working(record: ParityMember) -> frozenset[int]:
-        """A leg that is being rebuilt has a slot too, and only its own superblock shows that."""
-        later = (one for one in legs.values() if one.state.events >= record.state.events)
+        """A leg that is being rebuilt has a slot too, and only its own superblock shows that. It
+        may have missed the last update."""
+        later = (one for one in legs.values() if one.state.events + 1 >= record.state.events)
         return record.state.placed - {one.number for one in later if not one.is_complete}
 
     # Of two histories with equal events, only one can have reached the journal.
