@@ -1,8 +1,12 @@
 """Checks the choice of a parity array's legs, and the size of its sync windows."""
 
+import shutil
+from pathlib import Path
+
 import pytest
 
-from vastskyd.kernel.md import superblock, windows
+from vastskyd.kernel import sysfs
+from vastskyd.kernel.md import attributes, superblock, windows
 from vastskyd.kernel.md.parity_members import choose
 from vastskyd.kernel.md.superblock import JOURNAL, ArrayState, ParityMember
 from vastskyd.model.errors import ConflictError
@@ -77,6 +81,35 @@ def test_only_intact_superblocks_of_the_array_count() -> None:
     assert superblock.parity_member(block[:200] + b"\x09" + block[201:], UUID) is None
     new = superblock.of_new_leg(block, 4, 2048, b"v" * 16)
     assert int.from_bytes(new[8:12], "little") == 512, "the journal, and no bitmap"
+
+
+def test_an_array_is_identified_by_its_journal_until_it_is_gone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sysfs, "BLOCK", tmp_path)
+    volume = UUID[:24]
+    files = {
+        "dm-1/dm/uuid": f"VASTSKY-LEG-{volume}-3-{1:016x}-1",
+        "dm-2/dm/uuid": f"VASTSKY-LEG-{volume}-5000-{2:016x}-1",
+        "md8/md/dev-dm-2/state": "in_sync",
+        "md9/md/array_state": "inactive",
+        "md9/md/level": "raid5",
+        "md9/md/dev-dm-1/state": "in_sync",
+        "md9/md/dev-dm-1/slot": "0",
+        "md9/md/dev-md8/state": "journal",
+        "md9/md/dev-md8/slot": "journal",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    (array,) = attributes.arrays()
+    assert (array.uuid, array.journal, list(array.members)) == (
+        f"{volume}13880003",
+        "md8",
+        ["dm-1"],
+    )
+    shutil.rmtree(tmp_path / "md9/md/dev-md8")
+    assert attributes.arrays() == ()
 
 
 def sync(speed: int, rate: int, steps: int = 200) -> tuple[int, int]:

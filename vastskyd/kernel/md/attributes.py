@@ -47,8 +47,8 @@ def arrays() -> tuple[MdArray, ...]:
 def array(kernel_name: str) -> MdArray | None:
     """Returns the array, None if it is not vastskyd's, is stopped, or has just gone.
 
-    The UUID follows from the volume and segment of its legs. So no I/O is needed, and it is right
-    even if no leg can be read. An array of other devices has no legs.
+    The UUID follows from the volume and segment of its legs and its journal. So no I/O is needed,
+    and it is right even if no leg can be read. An array of other devices has no legs.
     """
     md = str(directory(kernel_name))  # many attributes are read, and joining paths takes longer
     before = sysfs.attribute(f"{md}/array_state")
@@ -58,13 +58,17 @@ def array(kernel_name: str) -> MdArray | None:
     leg = _leg(ours)
     if leg is None:
         return None
+    journal = journal_of(kernel_name)
+    number = _array_number(leg, journal)
+    lacks_journal = number == leg.segment and sysfs.attribute(f"{md}/level") in windows.PARITY_LEGS
     # Members are added and removed one by one while the array is not running, so check again.
     state = sysfs.attribute(f"{md}/array_state") or "clear"
+    if state == "clear" or (state == "inactive" and lacks_journal):
+        return None  # a parity array that is being stopped must not pass for the segment's raid1
     done, total = sync_progress(sysfs.attribute(f"{md}/sync_completed") or "")
-    journal = journal_of(kernel_name)
     found = MdArray(
         device=f"/dev/{kernel_name}",
-        uuid=device_names.array_uuid(leg.volume, _array_number(leg, journal)),
+        uuid=device_names.array_uuid(leg.volume, number),
         members=ours,
         running=before not in _NOT_RUNNING and state not in _NOT_RUNNING,
         raid_devices=first_number(sysfs.attribute(f"{md}/raid_disks")),
