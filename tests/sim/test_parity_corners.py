@@ -24,6 +24,7 @@ from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.node.agent import NodeAgent
+from vastskyd.simulator.kernel.write_cache import WriteCache
 
 pytestmark = pytest.mark.long
 
@@ -190,3 +191,25 @@ def test_a_rebuild_drops_auto_legs_of_a_mirror() -> None:
         assert not with_settings(volume, stale, (), None, has_missing_disk=True)[0].auto_legs
 
     simulate(body, parity_cluster)
+
+
+@pytest.mark.parametrize("is_partition", [False, True], ids=["disks", "partitions"])
+def test_the_heads_own_legs_have_no_cached_writes(is_partition: bool) -> None:
+    """md releases journal entries while it flushes the legs, not afterwards."""
+
+    async def body(cluster: SimCluster) -> None:
+        media = cluster.world.hosts["n1"].media
+        for number, each in enumerate(media):
+            each.cache = WriteCache()
+            each.drive = f"/dev/sd{number}" if is_partition else ""
+        cluster.world.kill_daemon("n1")
+        await asyncio.sleep(20)
+        await create_parity(cluster, legs=3)
+        await cluster.attach(head="n1")
+        await fill(cluster, step=2)
+        assert [each.cache is not None for each in media] == [is_partition] * 3
+        assert bool(cluster.world.hosts["n1"].servers) == is_partition
+        await cluster.checker.read_all("n1", "v")
+        await cluster.detach()
+
+    simulate(body, lambda: parity_cluster(1, 1, disks=3))

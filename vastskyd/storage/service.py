@@ -413,7 +413,7 @@ class StorageRole:
         Records the disks that the kernel's targets cannot export because of their cache.
         """
         served = {spec.disk for spec in desired.extents if not spec.transport.flushes_writes}
-        direct = {spec.disk for spec in desired.extents if spec.id in local and _spans_hosts(spec)}
+        direct = {spec.disk for spec in desired.extents if spec.id in local and _is_uncached(spec)}
         self._cached = {}
         for disk in sorted(served | direct):
             enrolled = self._enrolled.get(disk)
@@ -555,10 +555,10 @@ class StorageRole:
         )
 
 
-def _spans_hosts(spec: ExtentSpec) -> bool:
-    """Returns whether the segment has a leg on another host. Each write then waits for a durable
-    one anyway, so the head's own disk can do without its cache."""
-    return len({leg.node for leg in spec.recovery.legs}) > 1
+def _is_uncached(spec: ExtentSpec) -> bool:
+    """Returns whether the head's own disk does without its cache. Parity requires that, and with a
+    leg on another host each write waits for a durable one anyway."""
+    return spec.recovery.parity is not None or len({leg.node for leg in spec.recovery.legs}) > 1
 
 
 def _is_empty(desired: StorageDesiredState) -> bool:

@@ -100,7 +100,7 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
     if attachment and attachment.state is not _UNFENCED and not failed:
         to = attachment.head
         if to == disk.node and not in_pool:
-            if volume and segment and leg and _is_looped_back(volume, segment, leg):
+            if volume and segment and leg and _is_looped_back(volume, segment, leg, disk):
                 transport = _NBD
             else:
                 to = None
@@ -129,11 +129,16 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
     )
 
 
-def _is_looped_back(volume: Volume, segment: Segment, leg: Leg) -> bool:
-    """Returns whether a head reaches the leg through NBD even on its own disk."""
+def _is_looped_back(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> bool:
+    """Returns whether a head reaches the leg through NBD even on its own disk.
+
+    A parity leg must not cache writes, because md releases journal entries while it flushes the
+    legs (drivers/md/raid5-cache.c, r5l_do_reclaim). Partitions and loop devices keep their cache.
+    """
     change = segment.change
     layout = change.layout if change and leg in change.legs else volume.layout_of(segment)
-    return LAYOUTS[layout].needs_export
+    traits = LAYOUTS[layout]
+    return traits.needs_export or bool(traits.parity_legs and (disk.drive or disk.file))
 
 
 def _target_sector_bytes(volume: Volume, transport: Transport) -> int:
@@ -385,7 +390,7 @@ def _leg_spec(
     # A head reaches even its own pool through its export server. A program that writes to a volume
     # can be killed before the volume is removed, but another volume stacked on it cannot.
     own = node.id == head.id and source_volume(extent.disk) is None
-    local = own and not _is_looped_back(volume, segment, leg)
+    local = own and not _is_looped_back(volume, segment, leg, disk)
     transport = _NBD if own else leg.transport
     ready = (
         status is not None
