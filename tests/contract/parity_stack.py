@@ -1,6 +1,7 @@
 """Builds a parity array and its mirrored journal over devices of a world."""
 
 import asyncio
+import contextlib
 import random
 from collections.abc import Callable
 
@@ -9,6 +10,7 @@ from tests.contract.world import World
 from vastskyd.model import device_names
 from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity, array_number
 from vastskyd.model.device_names import LegName
+from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState, ParityGeometry
@@ -117,14 +119,21 @@ class ParityStack:
         await self.md.fail(self.array, leg.device)
         await self.md.remove(self.array, leg.device)
 
+    async def stop(self, array: str) -> None:
+        """Repeats the request like a head: on a busy host, udev has an array open for a while."""
+        async with asyncio.timeout(ALL_S):
+            while True:
+                with contextlib.suppress(BusyError):
+                    return await self.md.stop(array)
+
     async def cut_power(self) -> None:
         """Stops both arrays without another write, and starts the journal's again."""
         legs = (*self.legs, *self.journal_legs)
         for step in (Leg.hold, Leg.refuse):
             for leg in legs:
                 await step(leg)
-        await self.md.stop(self.array)
-        await self.md.stop(self.journal)
+        await self.stop(self.array)
+        await self.stop(self.journal)
         for leg in legs:
             await leg.map()
         self.journal = await self.md.assemble(JOURNAL_UUID, "v-5003", devices(self.journal_legs))

@@ -167,7 +167,7 @@ async def test_stale_and_blank_legs_are_left_out_even_by_force(world: World) -> 
     (blank,) = await stack.new_legs(1)
     await stack.drop(stale)
     await stack.write(0, MIB)
-    await stack.md.stop(stack.array)
+    await stack.stop(stack.array)
     before = [await stack.md.superblock(leg.device) for leg in stack.legs]
     for force in (False, True):
         with pytest.raises(ConflictError):
@@ -182,7 +182,7 @@ async def test_stale_and_blank_legs_are_left_out_even_by_force(world: World) -> 
 async def test_a_check_counts_and_a_repair_rewrites_the_parity(world: World) -> None:
     stack = await started(world)
     assert (await stack.check()).mismatch_bytes == 0
-    await stack.md.stop(stack.array)
+    await stack.stop(stack.array)
     await stack.legs[1].put(b"x" * 4096)
     await stack.assemble(stack.legs)
     await stack.md.make_writable(stack.array)
@@ -217,7 +217,7 @@ async def test_a_stopped_check_is_not_complete(world: World) -> None:
 
 async def tear_a_row(stack: ParityStack) -> None:
     """Leaves a write on its data leg but not on the parity leg, and loses the row's other leg."""
-    await stack.md.stop(stack.array)  # empties the journal
+    await stack.stop(stack.array)  # empties the journal
     await stack.assemble(stack.legs)
     await stack.md.make_writable(stack.array)
     before = [await leg.data() for leg in stack.legs]
@@ -247,7 +247,7 @@ async def test_the_journal_closes_the_write_hole(world: World) -> None:
 async def test_without_the_journal_a_torn_row_damages_its_other_blocks(world: World) -> None:
     stack = await started(world)
     await tear_a_row(stack)
-    await stack.md.stop(stack.journal)
+    await stack.stop(stack.journal)
     await stack.new_journal()
     await stack.assemble(stack.legs)
     assert await world.read(stack.array, 0, 4096) == stack.content[:4096]
@@ -260,7 +260,7 @@ async def test_without_the_journal_a_torn_row_damages_its_other_blocks(world: Wo
 async def test_a_blank_journal_is_adopted_and_the_parity_recomputed(world: World) -> None:
     stack = await started(world)
     await stack.cut_power()
-    await stack.md.stop(stack.journal)
+    await stack.stop(stack.journal)
     await stack.legs[0].put(b"x" * 4096)
     await stack.new_journal()
     await stack.assemble(stack.legs)
@@ -278,7 +278,7 @@ async def test_a_failover_during_a_superblock_write_needs_no_force(world: World)
     """The journal gets the new superblock, and the fenced legs do not."""
     stack = await started(world)
     for _ in range(2):
-        await stack.md.stop(stack.array)
+        await stack.stop(stack.array)
         await stack.assemble(stack.legs)
         for leg in stack.legs:
             await leg.hold()
@@ -293,7 +293,7 @@ async def test_a_failover_during_a_superblock_write_needs_no_force(world: World)
             await write
         await stack.cut_power()
         await stack.assemble(stack.legs)
-    await stack.md.stop(stack.array)
+    await stack.stop(stack.array)
     await stack.assemble(stack.legs[1:])
     assert await stack.is_intact()
 
@@ -310,7 +310,7 @@ async def test_force_restores_a_broken_array(world: World, rebuilds: bool) -> No
     with pytest.raises(OSError):
         await world.write(stack.array, 0, bytes(stack.content[: 2 * MIB]))
     await stack.until(lambda array: array.broken)
-    await stack.md.stop(stack.array)
+    await stack.stop(stack.array)
     await own.map()
     with pytest.raises(ConflictError):
         await stack.assemble(stack.legs)
@@ -332,7 +332,7 @@ async def test_a_failed_journal_breaks_the_array_until_it_is_assembled_again(wor
     with pytest.raises(OSError):
         await world.write(stack.array, 0, bytes(stack.content[:4096]))
     await stack.until(lambda array: array.broken)
-    await stack.md.stop(stack.array)
+    await stack.stop(stack.array)
     await stack.cut_power()
     with pytest.raises(ConflictError):
         await stack.assemble(stack.legs[1:])

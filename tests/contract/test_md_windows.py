@@ -223,6 +223,6 @@ async def test_udev_and_mdadm_see_ordinary_arrays(world: World) -> None:
             assert "- correct" in examined
             assert "left-symmetric" in examined
             assert "Bad Block Log" not in examined
-    await stack.md.stop(stack.array)
+    await stack.stop(stack.array)
     await aside("udevadm trigger --settle --action=change --subsystem-match=block")
     assert [one.uuid for one in await stack.md.arrays()] == [JOURNAL_UUID]
