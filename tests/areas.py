@@ -27,7 +27,8 @@ AREAS = {
         "kernel[md] /test_scrub_ /test_resync_ /test_own_disk_ /test_matrix_storage_",
     ),
     "parity": Area(
-        "parity kernel/md/ ports/md.py array_legs.py quorum.py layout_changes.py", "/test_parity_"
+        "parity kernel/md/ ports/md.py array_legs.py quorum.py layout_changes.py",
+        "kernel[parity] /test_parity_",
     ),
     "dm": Area(
         "devicemapper dm_mirror.py layout_changes.py copy_changes.py grow",
