@@ -126,7 +126,7 @@ MUTANTS = (
         "recovery-mirror-is-not-exported",
         "the manager lets a mirror use the head's own disk directly",
         _DESIRED,
-        ("return LAYOUTS[layout].needs_export", "return False"),
+        ("return traits.needs_export or ", "return "),
         f"{_MIRROR}::test_a_head_reaches_its_own_disk_through_nbd",
     ),
     mutant(

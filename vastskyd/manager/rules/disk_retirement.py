@@ -82,12 +82,16 @@ def check_parity_legs(context: PlanningContext, disk: Disk, error: type[VastskyE
         is_head_dead = on is not None and context.is_dead(on.head)
         is_written = segment.parity is not None and segment.initialised
         if is_written and leg.state in CURRENT and (volume.unclean or is_head_dead):
-            verb = "attach" if volume.user_attachment() is None else "failover"
+            command = (
+                f"`vastskyctl volume attach {volume.name} HEAD`"
+                if volume.user_attachment() is None
+                else f"`vastskyctl volume failover {volume.name} HEAD`"
+            )
             raise error(
                 f"{disk.node} is unreachable, and volume {volume.name} may need its leg there:"
                 " the other legs have not been checked since the volume lost its head",
-                hint=f"`vastskyctl volume {verb} {volume.name} HEAD` checks them; if that waits,"
-                f" restore {disk.node}, or delete the volume",
+                hint=f"{command} checks them; if that waits, restore {disk.node}, or delete the"
+                " volume",
             )
 
 
