@@ -329,14 +329,17 @@ async def test_a_failed_journal_breaks_the_array_until_it_is_assembled_again(wor
     for step in ("hold", "refuse"):
         for leg in stack.journal_legs:
             await getattr(leg, step)()
-    with pytest.raises(OSError):
-        await world.write(stack.array, 0, bytes(stack.content[:4096]))
+    # The write that meets the error is acknowledged. A replay would undo it.
+    await stack.write(stack.geometry.leg_bytes - 4096)
     await stack.until(lambda array: array.broken)
+    with pytest.raises(OSError):
+        await stack.write(0)
     await stack.stop(stack.array)
     await stack.cut_power()
     with pytest.raises(ConflictError):
         await stack.assemble(stack.legs[1:])
     await stack.assemble(stack.legs)
+    assert await stack.is_intact()
     await stack.md.make_writable(stack.array)
     await stack.finish_sync()
     await stack.write(0)

@@ -59,8 +59,10 @@ def chosen(members: str, *, force: bool) -> str | None:
         pytest.param("A 7 acj, b 6 abcj, c 7 acj, j 7 acj", None, "bc", id="broken in a rebuild"),
         pytest.param("A 6 abcj, b 6 abcj, c 7 acj, j 7 acj", None, "bc", id="and its leg held"),
         pytest.param("a 6 abcj, b 6 abcj, c 6 abcj, j 9 j", None, "abc resync", id="all failed"),
-        pytest.param("a 9 abc, b 9 abc, c 9 abc, j 6 abcj", "abc resync", "abc resync", id="log"),
-        pytest.param("a 9 abc, b 9 abc, j 6 abcj", None, "ab", id="log and leg"),
+        pytest.param(
+            "a 9 abc, b 9 abc, c 9 abc, j 6 abcj", "abc resync blank", "abc resync blank", id="log"
+        ),
+        pytest.param("a 9 abc, b 9 abc, j 6 abcj", None, "ab blank", id="log and leg"),
         pytest.param("a 7 abcj, b 7 abcj", "ab blank", "ab blank", id="blank"),
         pytest.param("a 8 abcj, b 8 abcj, c 8 abcj, j 6 abcj", None, "abc resync blank", id="old"),
         pytest.param("j 7 abcj", None, None, id="no leg"),

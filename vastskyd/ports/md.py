@@ -139,8 +139,8 @@ class Md(Protocol):
         last worked with. That is safe if `legs` has the whole committed set with readable
         superblocks, and then admits no other stale legs.
 
-        `any_journal` formats a journal that is known to be stale, and accepts one that had failed
-        although legs are missing. Rows that were being written may then be wrong.
+        A journal that had failed is formatted too. `any_journal` allows that although legs are
+        missing, and formats a stale one. Rows that were being written may then be wrong.
 
         If the array was broken or its journal formatted, and it has all its legs, it recomputes its
         parity: once writable, it has a `paused` resync.

@@ -73,7 +73,7 @@ def choose(
         name, journal, state, whole=whole, force=any_journal
     )
     number = _journal_number(journal, state)
-    suspect = broken or not replays or state.journal is None
+    suspect = broken or not replays
     # Without all legs there is nothing to compare the parity with, and md would refuse to start.
     resync_from = (0 if suspect else state.resync_from) if whole else None
     roles = superblock.with_role(state.roles, number, superblock.JOURNAL)
@@ -84,13 +84,13 @@ def _may_replay(
     name: str, journal: ParityMember, state: ArrayState, *, whole: bool, force: bool
 ) -> bool:
     if state.journal is None:
-        # When the journal fails, md still writes the rows in flight to the legs
-        # (drivers/md/raid5-cache.c, r5l_log_endio). A replay can leave their parity wrong.
+        # When the journal fails, md still writes and acknowledges the rows in flight
+        # (drivers/md/raid5-cache.c, r5l_log_endio). Replaying older entries would undo them.
         if not whole and not force:
             raise ConflictError(
                 f"array {name} needs all its legs, because its journal had failed", hint=_HINT
             )
-        return True
+        return False
     is_stale = journal.state.events + 1 < state.events
     if is_stale and not force:
         raise ConflictError(f"the journal of array {name} is stale", hint=_HINT)

@@ -200,7 +200,9 @@ class ParityArray(FakeArray):
             chunks = await self._new_chunks(row, column, bio.value)
             async with self._logged(row, chunks) if is_logged else contextlib.nullcontext():
                 await self.flush_supers()
-                self._check_not_failed()
+                # A row continues even if its journal write has failed (r5l_log_endio).
+                if self.broken or not is_logged:
+                    self._check_not_failed()
                 await self._write_chunks(row, chunks)
         await self.flush_supers()
         if self.broken:
