@@ -182,9 +182,12 @@ def test_power_cut_during_a_rebuild(layout: Layout, seed: int) -> None:
     async def body(cluster: SimCluster) -> None:
         head, *_, other = by_role(cluster)
         await without(cluster, other)
+        media = cluster.world.hosts[other].media[0]
+        media.slow_s = 0.2  # or the rebuild can complete between two polls
         cluster.power_on(other)
         await cluster.until("rebuilding", 60, lambda: array_of(cluster, head).window)
         await cut_in_a_write(cluster, head)
+        media.slow_s = 0
         assert len(cluster.state_of("v").segments[0].in_sync()) < _HOSTS[layout]
         if layout is Layout.RAID5:  # its leg is needed
             await asyncio.sleep(30)

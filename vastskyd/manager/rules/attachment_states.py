@@ -230,7 +230,7 @@ def _replace_lost_journals(
             f"volume {volume.name}: the journal of segment {segment.index} is lost and is replaced;"
             " data that was being written there may be damaged: verify it, and scrub the volume"
         )
-        context.event(Severity.ERROR, "leg-lost", volume.id, message)
+        context.event(Severity.ERROR, "journal-lost", volume.id, message)
     return volume
 
 
