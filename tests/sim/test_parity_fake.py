@@ -215,13 +215,15 @@ def test_writes_fail_with_the_journal() -> None:
     async def test(bench: Bench) -> None:
         await bench.write(0, 1)
         bench.host.media[-1].failed = True
+        await bench.write(0, 2)  # the write that meets the error still reaches the legs
         with pytest.raises(IoError):
-            await bench.write(0, 2)
-        assert await bench.read(0) == [1]
+            await bench.write(0, 3)
+        assert await bench.read(0) == [2]
         await bench.array.flush_supers()
         await bench.reboot(*bench.legs)
         assert bench.array.sync_action == "resync"
         await bench.sync()
+        assert await bench.read(0) == [2]
 
     on_bench(test)
 
