@@ -12,6 +12,9 @@ import pytest
 
 _FLUSHES = 15  # Documentation/block/stat.rst
 
+# Kernel names of the loop devices that this process has attached.
+ATTACHED: set[str] = set()
+
 
 @contextmanager
 def nobody_looks_for_one() -> Iterator[None]:
@@ -37,9 +40,11 @@ def loop_device(directory: Path, size_bytes: int, sector_bytes: int = 512) -> It
             text=True,
         )
     device = made.stdout.strip()
+    ATTACHED.add(Path(device).name)
     try:
         yield device
     finally:
+        ATTACHED.remove(Path(device).name)
         subprocess.run(["losetup", "--detach", device], check=True)
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.calls_here import CallsHere
-from tests.kernel.loops import loop_device
+from tests.kernel.loops import ATTACHED, loop_device
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ondisk.disk_metadata import SLOT_MAGIC
@@ -23,6 +23,8 @@ SIZE = 96 * MIB
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[str]:
     with loop_device(tmp_path, SIZE) as device:
+        # A read counter of zero means that the kernel keeps no statistics.
+        direct_io.read(device, 0, direct_io.BLOCK_BYTES)
         yield device
 
 
@@ -48,6 +50,17 @@ async def test_unchanged_disk_is_not_reread(disk: str) -> None:
     assert reads(disk) == before
     assert await found_on(disks, disk, reread=True) == ""
     assert reads(disk) > before
+
+
+async def test_scans_in_tests_skip_the_disks_of_other_processes(disk: str) -> None:
+    """Tests run in parallel, and would otherwise disturb each other's counters."""
+    ATTACHED.remove(Path(disk).name)
+    try:
+        before = reads(disk)
+        assert await LinuxDisks(CallsHere()).list() == ()
+        assert reads(disk) == before
+    finally:
+        ATTACHED.add(Path(disk).name)
 
 
 async def test_write_causes_a_reread(disk: str) -> None:
@@ -88,7 +101,6 @@ async def test_unreadable_disk_is_retried(disk: str, monkeypatch: pytest.MonkeyP
 
     disks = LinuxDisks(CallsHere())
     with monkeypatch.context() as patch:
-        direct_io.read(disk, 0, direct_io.BLOCK_BYTES)
         patch.setattr(direct_io, "read", fails)
         assert await found_on(disks, disk) == "unreadable: as if"
     assert await found_on(disks, disk) == ""
