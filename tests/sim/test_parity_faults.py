@@ -423,7 +423,10 @@ def test_host_is_not_released_while_another_leg_is_lost() -> None:
         await power_off(cluster, other)
         job = await cluster.start_job(maintain(hosts_of(cluster, journal(cluster))[0]))
         await asyncio.sleep(60)
-        assert cluster.state().jobs[job.id].state is JobState.RUNNING
+        (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+        assert shown.state is JobState.RUNNING
+        assert "too few other legs of v are in sync and reachable" in shown.message
+        assert other in shown.message
         cluster.power_on(other)
         assert (await cluster.job(job)).state is JobState.DONE
         assert is_whole(cluster)

@@ -148,13 +148,18 @@ def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> 
         exposed = [each for each in exposed if each[0] not in rebuilt]
     if not exposed:
         return
-    names = _names({name for name, _ in exposed})
     if released:
+        names = _names({name for name, _ in exposed})
         yield f"a host in maintenance ({', '.join(sorted(released))}) has legs of {names}, too"
         return
+    lacks = []
+    if mirrored := {name for name, segment in exposed if segment.parity is None}:
+        lacks.append(f"no other complete copy of {_names(mirrored)} is reachable yet")
+    if striped := {name for name, segment in exposed if segment.parity is not None}:
+        lacks.append(f"too few other legs of {_names(striped)} are in sync and reachable")
     extents = (leg.extent for _, segment in exposed for leg in segment.all_legs())
     cause = waiting_for_disks(context, extents)
-    yield f"no other complete copy of {names} is reachable yet" + (f": {cause}" if cause else "")
+    yield ", and ".join(lacks) + (f": {cause}" if cause else "")
 
 
 def _has_other_copy(
