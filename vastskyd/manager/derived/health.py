@@ -146,21 +146,7 @@ def _segment_health(
         if gone := [extent for extent in away if not reachable(context, extent)]:
             why = f"I/O waits until {_names(context, gone)} returns or times out"
             return Health.DEGRADED, f"{where}: {why}"
-    if statuses:
-        # A leg that md has dropped is lost, even before the manager has recorded it.
-        out = {e for e, f in own.items() if f.condition is LegCondition.OUT}
-        out |= {
-            e
-            for e, f in own.items()
-            if f.condition is LegCondition.ABSENT and not reachable(context, e)
-        }
-        good = [leg.extent for leg in segment.legs if leg.state in GOOD and leg.extent not in out]
-    else:
-        good = [
-            leg.extent
-            for leg in segment.legs
-            if leg.state in GOOD and reachable(context, leg.extent)
-        ]
+    good = _good_legs(context, segment, statuses)
     missing = [extent for extent in of_segment if extent not in good]
     if not good:
         return Health.UNAVAILABLE, f"{where}: no in-sync leg is reachable"
@@ -195,6 +181,21 @@ def _segment_health(
         f"{where}: {len(good)} of {len(of_segment)} legs;"
         f" without {_names(context, missing)}{spare}",
     )
+
+
+def _good_legs(
+    context: PlanningContext, segment: Segment, statuses: dict[ExtentId, LegStatus]
+) -> list[ExtentId]:
+    """Returns the complete legs that the head uses or could use. A leg that md has dropped is lost,
+    even before the manager has recorded it."""
+
+    def is_usable(extent: ExtentId) -> bool:
+        status = statuses.get(extent)
+        if not statuses or (status and status.condition is LegCondition.ABSENT):
+            return reachable(context, extent)
+        return status is None or status.condition is not LegCondition.OUT
+
+    return [leg.extent for leg in segment.legs if leg.state in GOOD and is_usable(leg.extent)]
 
 
 def _only_suspect_legs(context: PlanningContext, volume: Volume, segment: Segment) -> str:
