@@ -86,7 +86,7 @@ class Single(Cluster):
     def nodes_of(self, volume: str) -> list[list[str]]:
         return [[leg.node for leg in part.legs] for part in self.volume(volume).segments]
 
-    def disks_of(self, volume: str) -> list[list[str]]:
+    def disk_paths(self, volume: str) -> list[list[str]]:
         return [[leg.disk_path for leg in part.legs] for part in self.volume(volume).segments]
 
     def status(self) -> views.ClusterStatus:

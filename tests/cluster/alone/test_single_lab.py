@@ -10,7 +10,7 @@ pytestmark = pytest.mark.lab
 
 def test_copies_are_on_different_disks_and_that_is_a_note(single: Single) -> None:
     with single.new_volume("three", 16, ONE, copies=3):
-        for disks in single.disks_of("three"):
+        for disks in single.disk_paths("three"):
             assert len(set(disks)) == 3
         status = single.status()
         assert (status.health, status.problems) == ("ok", ())
@@ -24,7 +24,7 @@ def test_a_disk_of_every_kind_holds_a_copy(single: Single) -> None:
         writer.goes_on()
         writer.end()
         writer.verify()
-        (disks,) = single.disks_of("five")
+        (disks,) = single.disk_paths("five")
         assert any(disk.startswith("/dev/loop") for disk in disks), disks
         unit = f"$(systemd-escape --path --template=vastsky-file@.service {IMAGE})"
         assert exposure(single[ONE], unit) <= 3.6
@@ -56,7 +56,7 @@ def test_a_disk_that_is_pulled_is_rebuilt_on_another(single: Single) -> None:
         single[ONE].unplug_disk("nvme0")
         eventually(
             "it is used no more",
-            lambda: all(lost not in disks for disks in single.disks_of("pulled")),
+            lambda: all(lost not in disks for disks in single.disk_paths("pulled")),
             90,
         )
         single.healthy("pulled", limit_s=120)
