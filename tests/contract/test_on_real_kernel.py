@@ -119,7 +119,8 @@ def run_suites(guest: Guest, content: bytes, suites: tuple[str, ...]) -> Result:
         # As postinst does it: rules that name a user are read when there is one.
         " && systemd-sysusers packaging/sysusers.d/vastskyd.conf"
         " && systemd-tmpfiles --create packaging/tmpfiles.d/vastskyd.conf"
-        " && cp rules.d/*.rules /etc/udev/rules.d/ && udevadm control --reload",
+        " && cp rules.d/*.rules /etc/udev/rules.d/ && udevadm control --reload"
+        " && cp units/vastsky-address@.service /etc/systemd/system/ && systemctl daemon-reload",
         timeout_s=60,
     )
     done = guest.run(

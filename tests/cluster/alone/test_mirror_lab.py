@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.alone.single import ONE, Single
+from tests.cluster.alone.single import ONE, WHOLE, Single
 from tools.cluster.cluster import Writer, eventually
 from tools.lab.lab import Lab
 
@@ -31,6 +31,11 @@ def assert_equal_legs(alone: Single, copies: int = 2) -> None:
     assert len(set(sums)) == 1, sums
 
 
+def whole_disk_with_a_leg(alone: Single) -> str:
+    """The partition and the image file can be neither unplugged nor named by a disk's link."""
+    return next(disk for _, disk in alone.leg_disks("two") if disk in WHOLE)
+
+
 def test_both_copies_are_the_same_after_a_power_cut_and_a_rebuild(alone: Single) -> None:
     guest = alone[ONE]
     alone.ctl("volume create two 16M --layout mirror --attach", 90)
@@ -44,7 +49,7 @@ def test_both_copies_are_the_same_after_a_power_cut_and_a_rebuild(alone: Single)
     writer.verify()
     assert_equal_legs(alone)
     writer.begin().goes_on()
-    _, lost = alone.leg_disks("two")[0]
+    lost = whole_disk_with_a_leg(alone)
     guest.unplug_disk(lost)
     writer.goes_on()
     alone.healthy("two", limit_s=120)
@@ -73,7 +78,7 @@ def test_a_mounted_volume_survives_a_reboot(alone: Single) -> None:
     assert guest.run(f"mount {DEVICE} /mnt && cat /mnt/file", 60).stdout == "here\n"
     guest.run("umount /mnt", 60)
     assert_equal_legs(alone, 3)
-    _, disk = alone.leg_disks("two")[0]
+    disk = whole_disk_with_a_leg(alone)
     alone.ctl(f"disk retire {ONE}:{guest.disk_link(disk)}", 180)
     alone.healthy("two", limit_s=120)
     assert_equal_legs(alone, 3)
