@@ -287,7 +287,7 @@ export function clone(volume, snapshot = "") {
         title: format(_("Clone $0"), source),
         button: _("Clone"),
         values: { name: "" },
-        intro: () => h("p", null, _("The clone is usable immediately. Its data is copied in the background.")),
+        intro: () => h("p", null, _("The clone is usable once its snapshot exists. Its data is copied in the background.")),
         fields: ({ name }) => [{ name: "name", label: _("Name of the clone"), error: nameError(name) }],
         valid: ({ name }) => NAME.test(name),
         request: ({ name }) => volumeRequest(volume, "Clone", "s", [name], { snapshot }),

@@ -192,11 +192,18 @@ def finish_job(client: "Client", job: Job, *, as_json: bool) -> None:
     report_end(job, as_json=as_json)
 
 
-def wait_visibly(client: "Client", job: Job, *, as_json: bool, running: Sequence[Job] = ()) -> Job:
-    """Waits for the job and returns it. On Ctrl-C, prints how to resume waiting for it, or for all
-    `running` jobs."""
+def wait_visibly(
+    client: "Client",
+    job: Job,
+    *,
+    as_json: bool,
+    running: Sequence[Job] = (),
+    until: Callable[[], bool] | None = None,
+) -> Job:
+    """Waits for the job, or for `until` to be true, and returns the job. On Ctrl-C, prints how to
+    resume waiting for it, or for all `running` jobs."""
     try:
-        return _wait(client, job, bar=not as_json and sys.stderr.isatty())
+        return _wait(client, job, until, bar=not as_json and sys.stderr.isatty())
     except KeyboardInterrupt:
         say(err=True)
         for each in running or (job,):
@@ -232,24 +239,29 @@ def ask_job(client: "Client", job: JobId) -> Job:
     return client.ask(requests.ShowJob(job=job), views.JobList).jobs[0]
 
 
-def _wait(client: "Client", job: Job, *, bar: bool) -> Job:
+def _wait(client: "Client", job: Job, until: Callable[[], bool] | None, *, bar: bool) -> Job:
     if job.state is JobState.RUNNING:
         job = _next(client, job, QUICK_S)
-    if job.state is not JobState.RUNNING:
+    if job.state is not JobState.RUNNING or (until is not None and until()):
         return job
     if not bar:
-        return _wait_for_end(client, job)
+        return _wait_for_end(client, job, until=until)
     from vastskyd.cli.output.progress_bar import JobBar  # noqa: PLC0415 - rich is slow to load
 
     with JobBar() as progress:
-        return _wait_for_end(client, job, progress.show)
+        return _wait_for_end(client, job, progress.show, until)
 
 
-def _wait_for_end(client: "Client", job: Job, show: Callable[[Job], None] | None = None) -> Job:
-    while job.state is JobState.RUNNING:
+def _wait_for_end(
+    client: "Client",
+    job: Job,
+    show: Callable[[Job], None] | None = None,
+    until: Callable[[], bool] | None = None,
+) -> Job:
+    while job.state is JobState.RUNNING and not (until is not None and until()):
         if show is not None:
             show(job)
-        job = _next(client, job, WAIT_S)
+        job = _next(client, job, WAIT_S if until is None else QUICK_S)
         if job.state is JobState.RUNNING:
             time.sleep(PAUSE_S)
     return job

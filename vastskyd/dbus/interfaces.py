@@ -383,8 +383,8 @@ VOLUME = Interface(
         ),
         Method(
             "Clone", requests.CloneVolume,
-            "Clones the volume or one of its snapshots. The clone is usable immediately, on any"
-            " head. The job completes when its data has been copied.",
+            "Clones the volume or one of its snapshots. The clone is usable on any head once its"
+            " property ClonePending is false. The job completes when its data has been copied.",
             Action.CREATE_VOLUME, target=("volume",),
             raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
         ),
@@ -473,6 +473,7 @@ VOLUME = Interface(
         Property("Journals", "journals"),
         Property("RawBytes", "raw_bytes"),
         Property("ToleratedFailures", "tolerated_failures"),
+        Property("ClonePending", "clone_pending"),
     ),
 )  # fmt: skip
 

@@ -9,7 +9,7 @@ from vastskyd.manager.rules.redundancy import is_lost
 from vastskyd.manager.rules.scrub import undecided
 from vastskyd.manager.state import sector_sizes
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
-from vastskyd.manager.state.clones import has_clones, source_of
+from vastskyd.manager.state.clones import has_clones, is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.leg_status import (
     leg_statuses,
@@ -91,7 +91,10 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
     elif worst is Health.REDUNDANT:
         why = undecided(volume)
     elif worst is Health.REBUILDING and (source := source_of(context, volume)) is not None:
-        why = f"it is being copied from volume {source.name}"
+        action = (
+            "waits for its snapshot of" if is_pending(context, volume) else "is being copied from"
+        )
+        why = f"it {action} volume {source.name}"
     repair = detached_repair.repair_note(context, volume)
     return worst, "; ".join(filter(None, (why, repair)))
 

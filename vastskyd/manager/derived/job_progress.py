@@ -10,7 +10,7 @@ import msgspec
 
 from vastskyd.manager.derived.backup_progress import missing_head, queue_note, run_progress
 from vastskyd.manager.rules.attachment import is_interrupted
-from vastskyd.manager.rules.attachment_states import fenced_legs
+from vastskyd.manager.rules.attachment_states import awaited_source, fenced_legs
 from vastskyd.manager.rules.backup_tasks import own_volume
 from vastskyd.manager.rules.copy_changes import missing_bytes, wait_for_space
 from vastskyd.manager.rules.disk_retirement import retirement_progress
@@ -19,7 +19,7 @@ from vastskyd.manager.rules.managers import change_progress
 from vastskyd.manager.rules.scrub import scrub_progress
 from vastskyd.manager.rules.stores import job_awaits
 from vastskyd.manager.state.backups import JOB_KINDS
-from vastskyd.manager.state.clones import source_of
+from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
@@ -178,6 +178,10 @@ def _grow(context: PlanningContext, job: Job, volume: Volume) -> Progress:
 
 
 def _attach_or_detach(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    on = volume.attachment
+    is_fencing = on is not None and on.state is AttachmentState.FENCING
+    if on and is_fencing and (source := awaited_source(context, volume, on.epoch)):
+        return 0, _waiting_for_source(context, job, volume, source)
     return 0, _waiting_for_head(context, volume, f"{job.kind} volume {volume.name}")
 
 
@@ -231,6 +235,12 @@ def _snapshot(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     return 0, _waiting_for_head(context, volume, action)
 
 
+def _waiting_for_source(context: PlanningContext, job: Job, clone: Volume, source: Volume) -> str:
+    if is_pending(context, clone):
+        return f"source {source.name}: {_snapshot(context, job, source)[1]}"
+    return f"source {source.name}: {_waiting_for_head(context, source, 'export the clone')}"
+
+
 def _rebuild(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     status = leg_statuses(context, volume).get(job.extent)
     done_bytes = 0 if status is None else status.done_bytes
@@ -244,6 +254,8 @@ def _change(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     if shortage := wait_for_space(context, volume):
         return done_bytes, f"it {shortage}"
     source = source_of(context, volume)
+    if source is not None and is_pending(context, volume):
+        return done_bytes, _waiting_for_source(context, job, volume, source)
     if source is not None and (obstacle := _head_obstacle(context, source)):
         return done_bytes, obstacle
     legs = [leg for each in volume.active_segments() for leg in each.all_legs()]

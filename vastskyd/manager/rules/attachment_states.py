@@ -16,6 +16,7 @@ from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.maintenance import keep_in_use
 from vastskyd.manager.state.absences import is_restarting
 from vastskyd.manager.state.backups import has_readers, readers_of
+from vastskyd.manager.state.clones import is_on_source, source_fault, source_of
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import (
     assembly_progress,
@@ -90,6 +91,16 @@ def fenced_legs(context: PlanningContext, segment: Segment, epoch: int) -> list[
         ):
             fenced.append(extent)
     return fenced
+
+
+def awaited_source(context: PlanningContext, volume: Volume, epoch: int) -> Volume | None:
+    """Returns the source of a clone if it does not export the clone's legs for this epoch yet."""
+    source = source_of(context, volume)
+    for segment in () if source is None else required_segments(volume):
+        fenced = fenced_legs(context, segment, epoch)
+        if any(is_on_source(context, leg) and leg.extent not in fenced for leg in segment.legs):
+            return source
+    return None
 
 
 def _may_still_be_fenced(
@@ -184,6 +195,9 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     if attachment.forced:
         volume = _replace_lost_journals(context, volume, attachment)
     missing = _missing_quorum(context, volume, attachment)
+    if missing and (source := awaited_source(context, volume, attachment.epoch)):
+        _wait_for_source(context, volume, attachment, source)
+        return
     if missing := missing or _only_suspect_legs(context, volume, attachment):
         _fail_late_attach(context, volume, attachment, missing)
         return
@@ -198,6 +212,20 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     volume = _settle_doubtful_legs(context, volume)
     fenced = msgspec.structs.replace(with_boot_id(context, attachment), fences=None)
     _with_state(context, volume, fenced, AttachmentState.ATTACHING)
+
+
+def _wait_for_source(
+    context: PlanningContext, volume: Volume, attachment: Attachment, source: Volume
+) -> None:
+    """Only a fault of a clone's source is timed. Creating its pool and reading its mappings take
+    time in proportion to its size."""
+    if fault := source_fault(context, source):
+        why = f"its source {source.name} is unavailable: {fault}"
+        hint = f"`vastskyctl volume show {source.name}` shows the state of the source"
+        _fail_late_attach(context, volume, attachment, why, hint=hint)
+        return
+    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        context.clear_job_timers(job.id)
 
 
 def _replace_lost_journals(
@@ -278,13 +306,15 @@ def _fail_late_attach(
     attachment: Attachment,
     why: str,
     status: VolumeStatus | None = None,
+    hint: str = "",
 ) -> None:
     """Fails the attach job if it has waited too long. `status` is what the head reports."""
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         if not _has_waited_too_long(context, job, attachment, status):
             continue
         message = f"volume {volume.name} was not attached: {why}"
-        context.fail_job(job, volume_error(volume, attachment, status, message))
+        error = volume_error(volume, attachment, status, message)
+        context.fail_job(job, UnreachableError(message, hint=hint) if hint else error)
         if not volume.standby:  # with standby heads, the attach is retried until it succeeds
             begin_detach(context, volume, attachment)
         context.event(Severity.ERROR, "attach-failed", volume.id, f"volume {volume.name}: {why}")

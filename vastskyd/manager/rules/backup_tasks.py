@@ -242,8 +242,7 @@ def _requeue(context: PlanningContext, task: BackupTask) -> None:
         fail_task(context, task, UnreachableError(message, hint="`vastskyctl events` shows why"))
         return
     release_source(context, task)
-    for reason in ("start", "shutdown"):
-        context.job_timers.pop((task.id, reason), None)
+    context.clear_job_timers(task.id)
     context.records.put(msgspec.structs.replace(task, head=None, run=None))
 
 

@@ -163,6 +163,10 @@ class PlanningContext(msgspec.Struct, frozen=True):
         """Returns how long the job has waited for this reason, by the monotonic clock."""
         return self.monotonic_s - self.job_timers.setdefault((job.id, reason), self.monotonic_s)
 
+    def clear_job_timers(self, job: JobId) -> None:
+        for key in [key for key in self.job_timers if key[0] == job]:
+            del self.job_timers[key]
+
     def condition_lasted_s(self, volume: VolumeId, condition: str, detail: str = "") -> float:
         """Returns how long the condition has lasted. A changed `detail` restarts the timer."""
         before, since_s = self.condition_timers.get((volume, condition), (detail, self.monotonic_s))

@@ -1,18 +1,25 @@
 """Defines `vastskyctl volume clone`."""
 
+from functools import partial
+from typing import TYPE_CHECKING
+
 import click
 
 from vastskyd.cli.commands.volume.arguments import any_name_argument, split_name
 from vastskyd.cli.commands.volume.local_attach import this_head
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.job_wait import report_end, start_job, wait_visibly
+from vastskyd.cli.job_wait import job_error, report_end, start_job, wait_visibly
 from vastskyd.cli.options import RequestOptions, change_options, json_option, not_empty, option
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import COPIES_MAX
+from vastskyd.model.errors import NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
 
 _HERE = "."
 
@@ -25,6 +32,8 @@ _HERE = "."
 @option("--attach", metavar="[HEAD]", is_flag=False, flag_value=_HERE, callback=not_empty,
         shell_complete=head_names, help="Attach the clone to HEAD, or to this host.")  # fmt: skip
 @option("--wait", is_flag=True, help="Wait until the background copy has finished.")
+@option("--no-wait", is_flag=True,
+        help="Return at once. The clone may then include later writes to its source.")  # fmt: skip
 @change_options
 @json_option
 def clone(
@@ -33,13 +42,15 @@ def clone(
     copies: int | None,
     attach: str | None,
     wait: bool,
+    no_wait: bool,
     options: RequestOptions,
     as_json: bool,
 ) -> None:
     """Clone a volume or snapshot.
 
-    The clone NEW is usable immediately, on any head, while its data is copied in the background.
-    Until the copy has finished, the clone depends on the source volume's head.
+    The command returns when the snapshot for the clone NEW exists. The clone is then usable on any
+    head, while its data is copied in the background. Until the copy has finished, the clone depends
+    on the source volume's head.
 
     \b
     Examples:
@@ -53,15 +64,21 @@ def clone(
     device. At most 32 clones of a volume are copied at a time. A volume's first clone allocates
     space like its first snapshot.
     """
+    if no_wait and (wait or attach):
+        raise click.UsageError("--no-wait cannot be combined with --wait or --attach")
     volume, snapshot = split_name(name)
     request = requests.CloneVolume(volume=volume, name=new, snapshot=snapshot, copies=copies or 0)
     with connect() as client:
-        if options.dry_run:
-            start_job(client, options.apply(request), as_json=as_json, no_wait=False)
+        if options.dry_run or no_wait:
+            start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
             return
         head = this_head(client) if attach == _HERE else attach
         jobs = [client.ask(options.apply(request), requests.JobStarted).job]
         try:
+            exists = partial(_has_snapshot, client, jobs[0].subject)
+            jobs[0] = wait_visibly(client, jobs[0], as_json=as_json, until=exists)
+            if jobs[0].state is JobState.FAILED:
+                raise job_error(jobs[0])
             if not as_json:
                 say(_created_message(jobs[0], name, wait=wait))
             if head:
@@ -75,6 +92,14 @@ def clone(
         finally:
             if as_json:
                 print_json(views.JobList(jobs=tuple(jobs)) if head else jobs[0])
+
+
+def _has_snapshot(client: "Client", clone: str) -> bool:
+    try:
+        (view,) = client.ask(requests.ListVolumes(volume=clone), views.VolumeList).volumes
+    except (NotFoundError, UnreachableError):  # waiting for the job reports either
+        return False
+    return not view.clone_pending
 
 
 def _created_message(job: Job, source: str, *, wait: bool) -> str:

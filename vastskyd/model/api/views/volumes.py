@@ -186,6 +186,7 @@ class VolumeView(Record):
         "journals": 2,
         "raw_bytes": 2,
         "tolerated_failures": 2,
+        "clone_pending": 2,
     }
 
     id: VolumeId
@@ -259,6 +260,9 @@ class VolumeView(Record):
     tolerated_failures: int | None = None
     """How many more storage hosts may fail without loss of data; none if the manager runs an older
     release."""
+    clone_pending: bool = False
+    """Whether the volume is a clone whose snapshot does not exist yet. It may then still include
+    later writes to its source."""
 
 
 class ServedAt(Record):

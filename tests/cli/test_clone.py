@@ -1,0 +1,53 @@
+"""`volume clone` reports a clone as ready only when its snapshot exists."""
+
+import pytest
+from msgspec.structs import replace
+
+from tests.cli.conftest import Run
+from tests.dbus.fake_cluster import FakeCluster, job
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobKind, JobState
+
+CLONE = ("volume", "clone", "data", "vm17")
+
+
+def make_pending(cluster: FakeCluster, listings: int) -> None:
+    """The fake's jobs all have its first volume as their subject."""
+    ready = cluster.volumes
+
+    def count(_: object) -> None:
+        if sum(isinstance(each, requests.ListVolumes) for each in cluster.asked) > listings:
+            cluster.volumes = ready
+
+    cluster.volumes = (replace(ready[0], clone_pending=True), *ready[1:])
+    cluster.refuse = count
+    cluster.steps = [job(JobKind.CLONE)]
+
+
+def test_clone_waits_for_its_snapshot_but_not_for_the_copy(run: Run, cluster: FakeCluster) -> None:
+    make_pending(cluster, 3)
+    done = run(*CLONE)
+    assert not cluster.volumes[0].clone_pending
+    assert done.exit_code == 0
+    assert "is ready for use; job j1 is copying" in done.output
+
+
+def test_clone_that_fails_while_pending_is_not_ready(run: Run, cluster: FakeCluster) -> None:
+    make_pending(cluster, 100)
+    failed = job(JobKind.CLONE, state=JobState.FAILED, error_code="NoSpace", message="no space")
+    cluster.steps.append(failed)
+    done = run(*CLONE)
+    assert done.exit_code != 0
+    assert "no space" in done.output
+    assert "ready" not in done.output
+
+
+def test_no_wait_does_not_claim_readiness(run: Run, cluster: FakeCluster) -> None:
+    make_pending(cluster, 100)
+    assert run(*CLONE, "--no-wait").output == "clone data: job j1 has started\n"
+
+
+@pytest.mark.parametrize("other", ["--wait", "--attach=m1"])
+def test_no_wait_excludes_options_that_wait(run: Run, cluster: FakeCluster, other: str) -> None:
+    assert run(*CLONE, "--no-wait", other).exit_code == 2
+    assert not cluster.asked

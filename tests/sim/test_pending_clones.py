@@ -1,0 +1,101 @@
+"""Clones whose source has not created their snapshot yet."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import SimCluster
+from tests.sim.shapes import converged
+from tests.sim.shapes import simulate as simulate_shape
+from tests.sim.test_cluster import simulate
+from tests.sim.test_pending_snapshots import delay_next_step, fail_steps, message_of
+from tests.sim.test_pool_growth import attach_idle, spacious
+from tests.sim.test_snapshots import HEAD
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.ids import NodeId
+from vastskyd.model.units import GIB
+
+ATTACH_TIMEOUT_S = 120
+
+
+async def clone_and_attach(cluster: SimCluster, head: str) -> tuple[Job, Job]:
+    clone = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+    return clone, await cluster.start_job(requests.AttachVolume(volume="w", head=NodeId(head)))
+
+
+def other_head(cluster: SimCluster) -> str:
+    return next(each for each in cluster.heads if each != HEAD)
+
+
+@pytest.mark.parametrize("is_attached", [True, False])
+def test_attach_waits_while_a_large_source_gets_its_pool(is_attached: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=256 * GIB), 3600)
+        if is_attached:
+            await cluster.attach(head="n1")
+        jobs = await clone_and_attach(cluster, "n2")
+        await asyncio.sleep(ATTACH_TIMEOUT_S + 10)
+        view = await cluster.volume("w")
+        assert view.clone_pending
+        assert "it waits for its snapshot of volume v" in view.message
+        for job in jobs:
+            assert await message_of(cluster, job) == "source v: preparing extents on n1, n2"
+        attach = await cluster.job(jobs[1])
+        assert attach.state is JobState.DONE, attach.message
+        assert not (await cluster.volume("w")).clone_pending
+
+    simulate_shape(body, lambda: converged(1, 2, disks=1, disk_bytes=1024 * GIB))
+
+
+def test_attach_waits_for_a_slow_snapshot() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_idle(cluster)
+        delay_next_step(cluster, ATTACH_TIMEOUT_S + 30)
+        jobs = await clone_and_attach(cluster, other_head(cluster))
+        await asyncio.sleep(ATTACH_TIMEOUT_S + 10)
+        for job in jobs:
+            expected = f"source v: waiting for {HEAD} to update the thin pool"
+            assert await message_of(cluster, job) == expected
+        assert (await cluster.job(jobs[1])).state is JobState.DONE
+
+    simulate(body, spacious)
+
+
+def test_clone_has_no_write_that_follows_the_end_of_pending() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_idle(cluster)
+        source, head = cluster.world.hosts[HEAD], other_head(cluster)
+        assert await cluster.checker.write(HEAD, "v", 0)
+        before = await source.read("v", 0)
+        delay_next_step(cluster, 20.0)
+        await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+
+        async def exists() -> bool:
+            return not (await cluster.volume("w")).clone_pending
+
+        await cluster.until("the snapshot exists", 60, exists)
+        assert await cluster.checker.write(HEAD, "v", 0)
+        await cluster.attach("w", head)
+        assert await cluster.world.hosts[head].read("w", 0) == before != await source.read("v", 0)
+
+    simulate(body, spacious)
+
+
+@pytest.mark.parametrize("fault", ["head", "step"])
+def test_attach_fails_with_the_fault_of_the_source(fault: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_idle(cluster)
+        fail_steps(cluster, 1000)
+        _, job = await clone_and_attach(cluster, other_head(cluster))
+        if fault == "head":
+            cluster.world.power_cut(HEAD)
+        async with asyncio.timeout(2 * ATTACH_TIMEOUT_S):
+            job = await cluster.job(job)
+        assert job.state is JobState.FAILED
+        reason = f"its head {HEAD} is unreachable" if fault == "head" else "pools.take_step"
+        assert "its source v is unavailable: " in job.message
+        assert reason in job.message
+        assert "volume show v" in job.hint
+
+    simulate(body, spacious)
