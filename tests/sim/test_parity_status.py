@@ -11,6 +11,7 @@ from tests.xmlrpc.test_methods import Client
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout, Role
+from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
 
@@ -136,3 +137,24 @@ def test_widening_reports_progress_and_stays_redundant() -> None:
         assert [each.data_legs for each in (await cluster.volume("v")).segments] == [3, 3]
 
     simulate(body, lambda: parity_cluster(hosts=4))
+
+
+def test_a_rebuilt_leg_counts_as_redundant_only_when_it_is_in_sync() -> None:
+    """While it is joining, I/O would wait for another lost leg instead of dropping it."""
+
+    async def body(cluster: SimCluster) -> None:
+        await create_parity(cluster, legs=3)
+        await cluster.attach()
+        hosts = hosts_of(cluster, cluster.state_of("v").segments[0])
+        lost = next(each for each in hosts if each != cluster.manager)
+        await power_off(cluster, lost)
+        await cluster.ask(requests.FailNode(node=NodeId(lost)))
+        states = set()
+        async with asyncio.timeout(120):
+            while (view := await cluster.volume("v")).health != "redundant":
+                states |= {leg.state for leg in view.segments[0].legs}
+                await asyncio.sleep(0.002)
+        assert view.tolerated_failures == 1
+        assert "joining" in states
+
+    simulate(body, lambda: parity_cluster(7, 5))

@@ -102,7 +102,8 @@ PROBES = {
 # The same arrays built by hand needed this much, with the bitmap's bits already set.
 REQUEST_LIMITS = {
     (RAID5, "4 KiB write"): Requests(reads=2, writes=6, written_kib=32),
-    # Measured as 3.8 MiB, to one decimal. Data and parity alone are 3.75 MiB.
+    # Measured as 3.8 MiB, to one decimal. Data and parity are 1.25 MiB, and are written three
+    # times: to both journal replicas and to the legs.
     (RAID5, "1 MiB write"): Requests(written_kib=int(3.85 * KIB)),
     (RAID5, "1 MiB read"): Requests(reads=16, read_kib=KIB),
     (RAID1, "4 KiB write"): Requests(writes=2, written_kib=8),

@@ -303,12 +303,6 @@ def test_former_head_that_keeps_running_is_fenced(cluster: Cluster) -> None:
     reconnect(one)
     assert_fenced(volume, former, acknowledged)
     volume.wait_for("redundant")
-    # A joining leg counts as redundant, but not towards the quorum for dropping another.
-    eventually(
-        "all legs are in sync",
-        lambda: {leg.state for leg in volume.view().segments[0].legs} == {LegState.IN_SYNC},
-        LIMIT_S,
-    )
     volume.writer.goes_on(20)
 
     # It drops the manager's leg, and cannot report that. One of the three legs that the manager can

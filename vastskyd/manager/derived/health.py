@@ -169,7 +169,7 @@ def _segment_health(
             return Health.DEGRADED, f"{where}: {message}"
         if len(good) < volume.copies_of(segment):
             return _lacking_legs(context, volume, segment)
-        return Health.REDUNDANT, ""
+        return _complete_health(context, volume, segment, own)
     filling = [
         e for e in missing if e in statuses and statuses[e].condition is LegCondition.RECOVERING
     ]
@@ -184,6 +184,17 @@ def _segment_health(
         f"{where}: {len(good)} of {len(of_segment)} legs;"
         f" without {_names(context, missing)}{spare}",
     )
+
+
+def _complete_health(
+    context: PlanningContext, volume: Volume, segment: Segment, own: dict[ExtentId, LegStatus]
+) -> tuple[Health, str]:
+    """With parity, a joining leg does not count towards the quorum for dropping another."""
+    joining = [extent for extent in segment.in_state(LegState.JOINING) if extent in own]
+    if segment.parity is None or not joining:
+        return Health.REDUNDANT, ""
+    why = f"recording the rebuilt leg on {_names(context, joining)}"
+    return Health.REBUILDING, f"{segment_name(volume, segment)}: {why}"
 
 
 def _good_legs(
