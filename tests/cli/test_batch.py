@@ -187,7 +187,7 @@ def test_all_jobs_start_before_the_first_wait(
     """Otherwise legs could move to a disk that is retired next."""
     begun: list[int] = []
 
-    def wait(client: object, started: Job, *, bar: bool) -> Job:
+    def wait(client: object, started: Job, until: object, *, bar: bool) -> Job:
         begun.append(len(acts(cluster)))
         return started
 

@@ -100,7 +100,7 @@ def test_clones_of_a_golden_image_outlive_a_power_cut_of_its_head(cluster: Clust
         head.run(f"echo image > {MNT}/file && umount {MNT}")
         cluster.ctl("volume detach golden", 90)
         for name in names:
-            cluster.ctl(f"volume clone golden {name}", 120)
+            cluster.ctl(f"volume clone golden {name}", 240)
         cluster.ctl(f"volume attach one {OTHER}", 240)
         writer = Writer(cluster[OTHER], "/dev/vastsky/one", "one").begin()
         writer.goes_on()

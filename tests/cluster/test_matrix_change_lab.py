@@ -70,7 +70,7 @@ def test_head_power_cut_during_trim(cluster: Cluster) -> None:
 
 
 def test_head_power_cut_during_clone(cluster: Cluster) -> None:
-    with changed(cluster, lambda _: cluster.ctl(f"volume clone {NAME} copy")) as other:
+    with changed(cluster, lambda _: cluster.ctl(f"volume clone {NAME} copy --no-wait")) as other:
         cluster.healthy("copy", limit_s=240)
         cluster.ctl(f"volume attach copy {OTHER}", 120)
         other.run("mkdir -p /mnt/copy && mount -o ro,noload /dev/vastsky/copy /mnt/copy", 60)
