@@ -90,7 +90,7 @@ const uncHost = address => address.includes(":") ? `${address.replaceAll(":", "-
 
 const mountCard = share => card(_("Mount commands"), { key: "mount" }, h("div", { class: "credentials" }, properties(
     [_("Linux, NFS"), share.nfs_source && code(`mount -t nfs -o hard ${shellQuote(share.nfs_source)} /mnt`)],
-    [_("Linux, SMB"), share.smb_source && code(`mount -t cifs -o hard,username=USER ${share.smb_source} /mnt`)],
+    [_("Linux, SMB"), share.smb_source && code(`mount -t cifs -o hard,nostrictsync,username=USER ${share.smb_source} /mnt`)],
     ["Windows", share.smb && code(`net use Z: \\\\${uncHost(ip(share))}\\${share.name} /user:USER`)])));
 
 const NFS_COLUMNS = [

@@ -73,7 +73,7 @@ def test_create_prints_the_mount_commands(run: Run, cluster: FakeCluster) -> Non
         "",
         "To mount it:",
         "  NFS      mount -t nfs -o hard 192.0.2.10:/ /mnt",
-        "  SMB      mount -t cifs -o hard,username=USER //192.0.2.10/data /mnt",
+        "  SMB      mount -t cifs -o hard,nostrictsync,username=USER //192.0.2.10/data /mnt",
         r"  Windows  net use Z: \\192.0.2.10\data /user:USER",
         "",
         "SMB needs a user: `vastskyctl share user add data USER`",

@@ -288,11 +288,31 @@ rm new-5
 """
 
 
+class IdleFile:
+    """A file that stays open and unused until its fsync."""
+
+    def __init__(self, client: Guest, path: str) -> None:
+        self._client = client
+        self._state = state = f"/run/idle{path.replace('/', '-')}"
+        fsync = "python3 -c 'import os; os.fsync(3)'"
+        script = f"exec 3>{path}; read <{state}/go; {fsync} 2>{state}/error; touch {state}/done"
+        client.run(f"rm -rf {state} && mkdir {state} && mkfifo {state}/go")
+        client.put(f"{state}/script", script.encode())
+        client.run(f"systemd-run --collect bash {state}/script", 60)
+        client.wait_paths([path])
+
+    def fsync_error(self) -> str:
+        self._client.run(f"echo >{self._state}/go", 60)
+        self._client.wait_paths([f"{self._state}/done"])
+        return output(self._client, f"cat {self._state}/error")
+
+
 def test_smb_changes_without_a_flush_survive_a_power_cut(cluster: Cluster) -> None:
     """Another writer's fsync would commit the journal, and hide a loss."""
     client = cluster[CLIENT]
     share = LabShare(cluster, "docs", f"{HEADS} --smb")
     share.mount_smb(client)
+    idle = IdleFile(client, f"{SMB}/idle")
     client.run(UNFLUSHED, 120)
     cluster[HEAD].kill()
     cluster.ctl(f"volume failover docs {STANDBY} --yes", 180)
@@ -300,7 +320,9 @@ def test_smb_changes_without_a_flush_survive_a_power_cut(cluster: Cluster) -> No
     # Read on the head, because the client has a cache.
     found = output(cluster[STANDBY], "cd /srv/vastsky/docs/files && grep -r . | sort").split()
     assert found == ["copied:content-1", *(f"directory/{n}:content-{n}" for n in range(1, 5))]
-    client.run(f"touch {SMB}/later && umount {SMB}", 180)
+    client.run(f"touch {SMB}/later", 180)
+    assert not idle.fsync_error()
+    eventually("the file is closed", lambda: client.run(f"umount {SMB}", 180), 60)
     cluster.power_on(HEAD)
     cluster.online()
     share.delete()

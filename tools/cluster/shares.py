@@ -74,7 +74,7 @@ def mount_nfs(client: Guest, address: str, path: str) -> None:
 
 
 def mount_smb(client: Guest, source: str, path: str) -> None:
-    options = f"hard,username={USER},password={PASSWORD}"
+    options = f"hard,nostrictsync,username={USER},password={PASSWORD}"
     client.run(f"mkdir -p {path} && mount -t cifs -o {options} {source} {path}", 120)
 
 

@@ -76,7 +76,9 @@ def _show_mounting(share: views.ShareView) -> None:
     if share.nfs:
         commands.append(("NFS", f"mount -t nfs -o hard {shlex.quote(share.nfs_source)} /mnt"))
     if share.smb:
-        commands.append(("SMB", f"mount -t cifs -o hard,username=USER {share.smb_source} /mnt"))
+        # cifs_fsync() would flush a handle from before a failover, and fail with EBADF.
+        options = "hard,nostrictsync,username=USER"
+        commands.append(("SMB", f"mount -t cifs -o {options} {share.smb_source} /mnt"))
         path = rf"\\{_unc_host(_ip(share))}\{share.name}"
         commands.append(("Windows", f"net use Z: {path} /user:USER"))
     say("\nTo mount it:")
