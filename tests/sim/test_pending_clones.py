@@ -9,12 +9,13 @@ from tests.sim.shapes import converged
 from tests.sim.shapes import simulate as simulate_shape
 from tests.sim.test_cluster import simulate
 from tests.sim.test_pending_snapshots import delay_next_step, fail_steps, message_of
-from tests.sim.test_pool_growth import attach_idle, spacious
-from tests.sim.test_snapshots import HEAD
+from tests.sim.test_pool_growth import TWO_STORES, attach_idle, spacious, stall
+from tests.sim.test_snapshots import HEAD, make
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.errors import DeviceError, NoSpaceError, UnreachableError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.units import GIB
+from vastskyd.model.units import GIB, MIB
 
 ATTACH_TIMEOUT_S = 120
 
@@ -38,6 +39,7 @@ def test_attach_waits_while_a_large_source_gets_its_pool(is_attached: bool) -> N
         await asyncio.sleep(ATTACH_TIMEOUT_S + 10)
         view = await cluster.volume("w")
         assert view.clone_pending
+        assert not view.clone_obstacle
         assert "it waits for its snapshot of volume v" in view.message
         for job in jobs:
             assert await message_of(cluster, job) == "source v: preparing extents on n1, n2"
@@ -97,5 +99,26 @@ def test_attach_fails_with_the_fault_of_the_source(fault: str) -> None:
         assert "its source v is unavailable: " in job.message
         assert reason in job.message
         assert "volume show v" in job.hint
+        assert job.error_code == (UnreachableError if fault == "head" else DeviceError).code
+        assert reason in (await cluster.volume("w")).clone_obstacle
 
     simulate(body, spacious)
+
+
+def test_attach_fails_when_the_pool_of_the_source_fills() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_idle(cluster)
+        await make(cluster)
+        delay_next_step(cluster, 20.0)
+        clone = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+        await stall(cluster)
+        job = await cluster.start_job(requests.AttachVolume(volume="w", head=NodeId(HEAD)))
+        async with asyncio.timeout(2 * ATTACH_TIMEOUT_S):
+            job = await cluster.job(job)
+        assert job.error_code == NoSpaceError.code
+        assert "is full, and cannot grow" in (await cluster.volume("w")).clone_obstacle
+        await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
+        assert (await cluster.job(clone)).state is JobState.DONE
+
+    # The disks hold the volume, its first pool and the clone, but no extension.
+    simulate(body, lambda: SimCluster(66, TWO_STORES, disk_bytes=196 * MIB))

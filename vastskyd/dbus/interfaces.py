@@ -474,6 +474,7 @@ VOLUME = Interface(
         Property("RawBytes", "raw_bytes"),
         Property("ToleratedFailures", "tolerated_failures"),
         Property("ClonePending", "clone_pending"),
+        Property("CloneObstacle", "clone_obstacle"),
     ),
 )  # fmt: skip
 

@@ -13,7 +13,7 @@ from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.rules.copy_changes import change_note
 from vastskyd.manager.state.backups import volumes_with_plans
-from vastskyd.manager.state.clones import is_on_source, is_pending
+from vastskyd.manager.state.clones import is_on_source, is_pending, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
@@ -247,6 +247,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         raw_bytes=_raw_bytes(context, volume),
         tolerated_failures=tolerated_failures(context, volume),
         clone_pending=is_pending(context, volume),
+        clone_obstacle=pending_obstacle(context, volume),
     )
 
 

@@ -16,7 +16,7 @@ from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.maintenance import keep_in_use
 from vastskyd.manager.state.absences import is_restarting
 from vastskyd.manager.state.backups import has_readers, readers_of
-from vastskyd.manager.state.clones import is_on_source, source_fault, source_of
+from vastskyd.manager.state.clones import is_on_source, source_error, source_of
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import (
     assembly_progress,
@@ -44,6 +44,7 @@ from vastskyd.model.errors import (
     ExistsError,
     UnreachableError,
     VastskyError,
+    from_code,
 )
 from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, VolumeId
 from vastskyd.model.revisions import revision_after_rebuild
@@ -195,8 +196,8 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     if attachment.forced:
         volume = _replace_lost_journals(context, volume, attachment)
     missing = _missing_quorum(context, volume, attachment)
-    if missing and (source := awaited_source(context, volume, attachment.epoch)):
-        _wait_for_source(context, volume, attachment, source)
+    if missing and awaited_source(context, volume, attachment.epoch):
+        _wait_for_source(context, volume, attachment)
         return
     if missing := missing or _only_suspect_legs(context, volume, attachment):
         _fail_late_attach(context, volume, attachment, missing)
@@ -214,15 +215,11 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     _with_state(context, volume, fenced, AttachmentState.ATTACHING)
 
 
-def _wait_for_source(
-    context: PlanningContext, volume: Volume, attachment: Attachment, source: Volume
-) -> None:
+def _wait_for_source(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
     """Only a fault of a clone's source is timed. Creating its pool and reading its mappings take
     time in proportion to its size."""
-    if fault := source_fault(context, source):
-        why = f"its source {source.name} is unavailable: {fault}"
-        hint = f"`vastskyctl volume show {source.name}` shows the state of the source"
-        _fail_late_attach(context, volume, attachment, why, hint=hint)
+    if cause := source_error(context, volume):
+        _fail_late_attach(context, volume, attachment, cause.message, cause=cause)
         return
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         context.clear_job_timers(job.id)
@@ -306,15 +303,16 @@ def _fail_late_attach(
     attachment: Attachment,
     why: str,
     status: VolumeStatus | None = None,
-    hint: str = "",
+    cause: VastskyError | None = None,
 ) -> None:
-    """Fails the attach job if it has waited too long. `status` is what the head reports."""
+    """Fails the attach job if it has waited too long. The error code and the hint come from
+    `cause`, or else from `status`, which the head reports."""
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         if not _has_waited_too_long(context, job, attachment, status):
             continue
         message = f"volume {volume.name} was not attached: {why}"
         error = volume_error(volume, attachment, status, message)
-        context.fail_job(job, UnreachableError(message, hint=hint) if hint else error)
+        context.fail_job(job, from_code(cause.code, message, cause.hint) if cause else error)
         if not volume.standby:  # with standby heads, the attach is retried until it succeeds
             begin_detach(context, volume, attachment)
         context.event(Severity.ERROR, "attach-failed", volume.id, f"volume {volume.name}: {why}")

@@ -2,10 +2,17 @@
 
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import is_readable, required_segments, volume_status
+from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Leg, Volume
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import (
+    ConflictError,
+    NoSpaceError,
+    UnreachableError,
+    VastskyError,
+    from_code,
+)
 from vastskyd.model.ids import VolumeId
 
 
@@ -43,16 +50,38 @@ def is_pending(context: PlanningContext, volume: Volume) -> bool:
     return any(step.number in devices for step in source.pool.steps)
 
 
-def source_fault(context: PlanningContext, source: Volume) -> str:
-    """Returns why the source cannot serve its clones; empty if it is merely slow."""
+def source_error(context: PlanningContext, clone: Volume) -> VastskyError | None:
+    """Returns why the clone's source cannot serve it; None if it is merely slow."""
+    source = source_of(context, clone)
+    if source is None:
+        return None
+    prefix = f"its source {source.name} is unavailable"
+    hint = f"`vastskyctl volume show {source.name}` shows the state of the source"
+    if fault := _unreachable_part(context, source):
+        return UnreachableError(f"{prefix}: {fault}", hint=hint)
+    if is_pending(context, clone) and (error := snapshot_error(context, source)):
+        message = f"its source {source.name} cannot get a snapshot: {error.message}"
+        return NoSpaceError(message, hint=error.hint)
+    status = volume_status(context, source)
+    if status is not None and status.error_code:
+        return from_code(status.error_code, f"{prefix}: {status.message}", hint)
+    return None
+
+
+def _unreachable_part(context: PlanningContext, source: Volume) -> str:
     if lost := next((s for s in required_segments(source) if not is_readable(context, s)), None):
         return f"{segment_name(source, lost)} has too few reachable legs"
     if source.attachment is None:
         return "no head can assemble it"
     if not context.node_status[source.attachment.head].online:
         return f"its head {source.attachment.head} is unreachable"
-    status = volume_status(context, source)
-    return status.message if status is not None and status.error_code else ""
+    return ""
+
+
+def pending_obstacle(context: PlanningContext, volume: Volume) -> str:
+    """Returns why a clone cannot get its snapshot; empty if it has one, or is about to."""
+    error = source_error(context, volume) if is_pending(context, volume) else None
+    return "" if error is None else f"{error.message}; {error.hint}"
 
 
 def check_copied(context: PlanningContext, volume: Volume, what: str) -> None:

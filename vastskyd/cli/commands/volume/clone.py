@@ -1,6 +1,6 @@
 """Defines `vastskyctl volume clone`."""
 
-from functools import partial
+import time
 from typing import TYPE_CHECKING
 
 import click
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
 _HERE = "."
+OBSTACLE_S = 60.0  # long enough for a failover of the source
 
 
 @click.command()
@@ -62,7 +63,8 @@ def clone(
     The source may be in use. During the copy it cannot be deleted, and the clone's I/O blocks if
     the source's head is unreachable. A detached source is temporarily assigned to a head, without a
     device. At most 32 clones of a volume are copied at a time. A volume's first clone allocates
-    space like its first snapshot.
+    space like its first snapshot. If the source is unavailable or its pool is full for a minute,
+    the command warns and stops waiting for the snapshot.
     """
     if no_wait and (wait or attach):
         raise click.UsageError("--no-wait cannot be combined with --wait or --attach")
@@ -75,11 +77,13 @@ def clone(
         head = this_head(client) if attach == _HERE else attach
         jobs = [client.ask(options.apply(request), requests.JobStarted).job]
         try:
-            exists = partial(_has_snapshot, client, jobs[0].subject)
-            jobs[0] = wait_visibly(client, jobs[0], as_json=as_json, until=exists)
+            pending = _PendingSnapshot(client, jobs[0].subject)
+            jobs[0] = wait_visibly(client, jobs[0], as_json=as_json, until=pending.is_over)
             if jobs[0].state is JobState.FAILED:
                 raise job_error(jobs[0])
-            if not as_json:
+            if pending.obstacle and jobs[0].state is JobState.RUNNING:
+                say(_pending_message(jobs[0], name, pending.obstacle), err=True)
+            elif not as_json:
                 say(_created_message(jobs[0], name, wait=wait))
             if head:
                 then = requests.AttachVolume(volume=new, head=NodeId(head))
@@ -94,12 +98,32 @@ def clone(
                 print_json(views.JobList(jobs=tuple(jobs)) if head else jobs[0])
 
 
-def _has_snapshot(client: "Client", clone: str) -> bool:
-    try:
-        (view,) = client.ask(requests.ListVolumes(volume=clone), views.VolumeList).volumes
-    except (NotFoundError, UnreachableError):  # waiting for the job reports either
-        return False
-    return not view.clone_pending
+class _PendingSnapshot:
+    """The wait for a clone's snapshot. `obstacle` is the source's fault at the last poll."""
+
+    def __init__(self, client: "Client", clone: str) -> None:
+        self._client = client
+        self._request = requests.ListVolumes(volume=clone)
+        self._unobstructed_s = time.monotonic()
+        self.obstacle = ""
+
+    def is_over(self) -> bool:
+        """Returns whether the snapshot exists, or the source has had a fault for too long."""
+        try:
+            (view,) = self._client.ask(self._request, views.VolumeList).volumes
+        except (NotFoundError, UnreachableError):  # waiting for the job reports either
+            return False
+        self.obstacle = view.clone_obstacle
+        if not self.obstacle:
+            self._unobstructed_s = time.monotonic()
+        return not view.clone_pending or time.monotonic() - self._unobstructed_s > OBSTACLE_S
+
+
+def _pending_message(job: Job, source: str, obstacle: str) -> str:
+    return (
+        f"warning: clone {job.about} is not usable yet, and may include later writes to {source}:"
+        f" {obstacle}. Job {job.id} continues."
+    )
 
 
 def _created_message(job: Job, source: str, *, wait: bool) -> str:

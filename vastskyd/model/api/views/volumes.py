@@ -187,6 +187,7 @@ class VolumeView(Record):
         "raw_bytes": 2,
         "tolerated_failures": 2,
         "clone_pending": 2,
+        "clone_obstacle": 2,
     }
 
     id: VolumeId
@@ -263,6 +264,8 @@ class VolumeView(Record):
     clone_pending: bool = False
     """Whether the volume is a clone whose snapshot does not exist yet. It may then still include
     later writes to its source."""
+    clone_obstacle: str = ""
+    """The fault of the source that keeps a pending clone from getting its snapshot, if any."""
 
 
 class ServedAt(Record):
