@@ -11,19 +11,18 @@ from msgspec.structs import replace
 
 from vastskyd.manager.state import placement
 from vastskyd.manager.state.capacity import explain_volume, place_volume
-from vastskyd.manager.state.context import with_range, without_range
 from vastskyd.manager.state.placement import (
     FreeSpace,
     Location,
     PlacedExtent,
     PlacementPolicy,
     find_places,
-    free_ranges,
     place_leg,
 )
 from vastskyd.model.cluster.records import FailureDomain
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import DiskId, NodeId
+from vastskyd.model.ranges import free_ranges, with_range, without_range
 from vastskyd.model.segment_layout import extent_length
 from vastskyd.model.units import GRAIN_BYTES, MIB, align_up
 

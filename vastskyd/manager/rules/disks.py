@@ -4,10 +4,11 @@ import msgspec
 
 from vastskyd.manager.rules.disk_discovery import MATCHES, forget_retired, refused_automatic
 from vastskyd.manager.rules.disk_health import follow_report, follow_smart
-from vastskyd.manager.state.context import PlanningContext, disk_name, with_range
+from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import SERVING, Disk, DiskState, Extent, ExtentState, Severity
+from vastskyd.model.ranges import with_range
 from vastskyd.model.state.reported_state import DiskCondition, DiskStatus, ExtentCondition
 
 

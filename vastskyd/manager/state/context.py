@@ -38,6 +38,7 @@ from vastskyd.model.cluster.smart import SmartLimits
 from vastskyd.model.cluster.stores import CertificateOrder, KeyPair
 from vastskyd.model.errors import TEXT_LENGTH_MAX, FailedError, NotFoundError, VastskyError
 from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId, JobId, NodeId, VolumeId
+from vastskyd.model.ranges import without_range
 
 
 class Policy(msgspec.Struct, frozen=True):
@@ -422,38 +423,6 @@ def find_disk(context: PlanningContext, text: str) -> Disk:
     raise NotFoundError(
         f"there is no enrolled disk {text}", hint="`vastskyctl disk list` shows them"
     )
-
-
-def without_range(
-    ranges: tuple[tuple[int, int], ...], hole: tuple[int, int]
-) -> tuple[tuple[int, int], ...]:
-    """Returns the ranges without the part that `hole` covers.
-
-    >>> without_range(((0, 10),), (2, 4))
-    ((0, 2), (4, 10))
-    """
-    start, end = hole
-    rest = []
-    for begin, stop in ranges:
-        rest += [(begin, min(stop, start)), (max(begin, end), stop)]
-    return tuple((begin, stop) for begin, stop in rest if stop > begin)
-
-
-def with_range(
-    ranges: tuple[tuple[int, int], ...], more: tuple[int, int]
-) -> tuple[tuple[int, int], ...]:
-    """Returns the ranges with `more` added. Adjacent ranges are merged.
-
-    >>> with_range(((0, 2), (4, 10)), (2, 4))
-    ((0, 10),)
-    """
-    joined: list[tuple[int, int]] = []
-    for start, end in sorted((*ranges, more)):
-        if joined and start <= joined[-1][1]:
-            joined[-1] = (joined[-1][0], max(end, joined[-1][1]))
-        else:
-            joined.append((start, end))
-    return tuple(joined)
 
 
 def placement_policy(context: PlanningContext, copies: int, layout: Layout) -> PlacementPolicy:

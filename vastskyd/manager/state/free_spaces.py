@@ -6,10 +6,11 @@ from typing import overload
 import msgspec
 
 from vastskyd.manager.state.cluster_state import ClusterState
-from vastskyd.manager.state.placement import FreeSpace, Location, free_ranges
+from vastskyd.manager.state.placement import FreeSpace, Location
 from vastskyd.model.cluster.records import Disk, Node
 from vastskyd.model.ids import DiskId, ExtentId
 from vastskyd.model.ondisk.disk_metadata import EXTENTS_MAX
+from vastskyd.model.ranges import free_ranges
 from vastskyd.model.units import SECTOR_BYTES
 
 

@@ -152,19 +152,6 @@ def describe_legs(legs: int, parity_legs: int = 0) -> str:
     return "1 copy" if legs == 1 else f"{legs} copies"
 
 
-def free_ranges(area: tuple[int, int], used: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
-    """Returns the ranges of the area outside `used`. All ranges are (start, end)."""
-    position, end = area
-    free = []
-    for start, stop in sorted(used):
-        if start > position:
-            free.append((position, start))
-        position = max(position, stop)
-    if end > position:
-        free.append((position, end))
-    return free
-
-
 class PlacementPolicy(msgspec.Struct, frozen=True):
     """The placement constraints of a volume, other than its size. `copies` counts all legs."""
 

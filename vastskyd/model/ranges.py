@@ -1,0 +1,66 @@
+"""Calculates with byte ranges, which are (start, end) pairs."""
+
+from collections.abc import Iterable
+
+Range = tuple[int, int]
+
+
+def free_ranges(area: tuple[int, int], used: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Returns the ranges of the area outside `used`. All ranges are (start, end)."""
+    position, end = area
+    free = []
+    for start, stop in sorted(used):
+        if start > position:
+            free.append((position, start))
+        position = max(position, stop)
+    if end > position:
+        free.append((position, end))
+    return free
+
+
+def without_range(
+    ranges: tuple[tuple[int, int], ...], hole: tuple[int, int]
+) -> tuple[tuple[int, int], ...]:
+    """Returns the ranges without the part that `hole` covers.
+
+    >>> without_range(((0, 10),), (2, 4))
+    ((0, 2), (4, 10))
+    """
+    start, end = hole
+    rest = []
+    for begin, stop in ranges:
+        rest += [(begin, min(stop, start)), (max(begin, end), stop)]
+    return tuple((begin, stop) for begin, stop in rest if stop > begin)
+
+
+def with_range(
+    ranges: tuple[tuple[int, int], ...], more: tuple[int, int]
+) -> tuple[tuple[int, int], ...]:
+    """Returns the ranges with `more` added. Adjacent ranges are merged.
+
+    >>> with_range(((0, 2), (4, 10)), (2, 4))
+    ((0, 10),)
+    """
+    joined: list[tuple[int, int]] = []
+    for start, end in sorted((*ranges, more)):
+        if joined and start <= joined[-1][1]:
+            joined[-1] = (joined[-1][0], max(end, joined[-1][1]))
+        else:
+            joined.append((start, end))
+    return tuple(joined)
+
+
+def difference(area: Range, ranges: Iterable[Range], holes: Iterable[Range]) -> tuple[Range, ...]:
+    """Returns the parts of `ranges` that are in the area and in no hole, sorted and merged.
+
+    >>> difference((1, 9), [(4, 12), (0, 4)], [(2, 3), (10, 11)])
+    ((1, 2), (3, 9))
+    """
+    first, last = area
+    outside = free_ranges(area, (each for each in ranges if each[0] < last))
+    inside = (each for each in holes if each[0] < last and each[1] > first)
+    return tuple(free_ranges(area, (*outside, *inside)))
+
+
+def total_bytes(ranges: Iterable[Range]) -> int:
+    return sum(end - start for start, end in ranges)
