@@ -20,7 +20,7 @@ UNITS = Path(__file__).resolve().parents[2] / "units"
 PACKAGING = UNITS.parent / "packaging"
 
 EXPOSURE_MOST = {
-    "vastskyd.service": 36,
+    "vastskyd.service": 37,
     "vastsky-export@.service": 15,
     "vastsky-let-go.service": 30,
     "vastsky-attach@.service": 10,
@@ -81,7 +81,7 @@ NETWORK_STEP_OPEN = HOST_STEP_OPEN | {
     "RestrictNamespaces_net",
 }
 OPEN = {
-    "vastskyd.service": DAEMON_OPEN,
+    "vastskyd.service": DAEMON_OPEN | {"SystemCallFilter_resources"},  # only ioprio_set
     "vastsky-mount@.service": HOST_STEP_OPEN
     | {
         "CapabilityBoundingSet_CAP_CHOWN_FSETID_SETFCAP",

@@ -89,6 +89,16 @@ def lock_exclusive(fd: int, offset_bytes: int, length_bytes: int) -> None:
     _lock(fd, fcntl.F_WRLCK, offset_bytes, length_bytes)
 
 
+def unlock(fd: int, offset_bytes: int, length_bytes: int) -> None:
+    _lock(fd, fcntl.F_UNLCK, offset_bytes, length_bytes)
+
+
+def wait_for_writers(device: str, offset_bytes: int, length_bytes: int) -> None:
+    """Waits until no writer holds a lock on the byte range."""
+    with opened(device, os.O_RDONLY) as fd:
+        _lock(fd, fcntl.F_RDLCK, offset_bytes, length_bytes)
+
+
 def _lock(fd: int, kind: int, offset_bytes: int, length_bytes: int) -> None:
     lock = _FLOCK.pack(kind, os.SEEK_SET, _LOCKS_FROM + offset_bytes, length_bytes, 0)
     fcntl.fcntl(fd, fcntl.F_OFD_SETLKW, lock)

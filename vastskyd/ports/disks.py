@@ -58,6 +58,10 @@ class Disks(Protocol):
     async def activity(self) -> dict[str, Activity]:
         """Returns the kernel's counters of each disk by its kernel name, without reading a disk."""
 
+    async def drive_activity(self, kernel_name: str) -> Activity:
+        """Returns the counters of a disk, or of the whole disk that contains a partition. Raises
+        NotFoundError if there is no such device."""
+
     async def read_slots(self, path: str) -> SlotBytes:
         """Reads both metadata slots. Raises NotFoundError if there is no such device."""
 
@@ -76,6 +80,17 @@ class Disks(Protocol):
 
     async def wipe(self, path: str, offset_bytes: int, length_bytes: int) -> None:
         """Writes zeros to the range, durably. Callers choose ranges that take a few seconds."""
+
+    async def zero_idle(self, path: str, offset_bytes: int, length_bytes: int) -> None:
+        """Like `wipe`, but at idle I/O priority, and the disk may deallocate the range. The disk
+        may stay open until `end_zeroing`."""
+
+    async def end_zeroing(self, path: str) -> None:
+        """Closes the disk after a series of calls of `zero_idle`."""
+
+    async def wait_for_wipes(self, path: str, offset_bytes: int, length_bytes: int) -> None:
+        """Returns when no `wipe` or `zero_idle` that has timed out, or whose vastskyd was killed,
+        can still reach the range. Raises LateError if that takes too long."""
 
     async def turn_off_write_cache(self, path: str) -> None:
         """Makes the disk acknowledge a write only when it is durable. Raises DeviceError if it

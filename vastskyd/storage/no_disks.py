@@ -11,6 +11,9 @@ class NoDisks:
     async def activity(self) -> dict[str, Activity]:
         return {}
 
+    async def drive_activity(self, kernel_name: str) -> Activity:
+        raise _none(kernel_name)
+
     async def read_slots(self, path: str) -> SlotBytes:
         raise _none(path)
 
@@ -24,6 +27,15 @@ class NoDisks:
         raise _none(path)
 
     async def wipe(self, path: str, offset_bytes: int, length_bytes: int) -> None:
+        raise _none(path)
+
+    async def zero_idle(self, path: str, offset_bytes: int, length_bytes: int) -> None:
+        raise _none(path)
+
+    async def end_zeroing(self, path: str) -> None:
+        raise _none(path)
+
+    async def wait_for_wipes(self, path: str, offset_bytes: int, length_bytes: int) -> None:
         raise _none(path)
 
     async def turn_off_write_cache(self, path: str) -> None:

@@ -4,15 +4,16 @@ import asyncio
 import errno
 import json
 import os
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
 import msgspec
 
-from vastskyd.kernel import device_users, direct_io, subprocesses, sysfs
+from vastskyd.kernel import device_users, direct_io, idle_zeroing, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.model.device_names import ISCSI_VENDOR, NQN_PREFIX
-from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
+from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError, VastskyError
 from vastskyd.model.ondisk.disk_metadata import (
     AREA_START_BYTES,
     SLOT_BYTES,
@@ -84,6 +85,10 @@ class LinuxDisks:
         text = await self._calls.call(_DISKSTATS.read_text, CALL_TIMEOUT_S, f"read {_DISKSTATS}")
         return parse_diskstats(text)
 
+    async def drive_activity(self, kernel_name: str) -> Activity:
+        what = f"read the counters of {kernel_name}"
+        return await self._calls.call(partial(_drive_activity, kernel_name), CALL_TIMEOUT_S, what)
+
     async def read_slots(self, path: str) -> SlotBytes:
         what = f"read the slots of {path}"
         act = partial(_read_at_slots, path, SLOT_BYTES, settled=True)
@@ -115,8 +120,23 @@ class LinuxDisks:
         )
 
     async def wipe(self, path: str, offset_bytes: int, length_bytes: int) -> None:
+        await self._call_in_turn(_zero_ours, path, offset_bytes, length_bytes)
+
+    async def zero_idle(self, path: str, offset_bytes: int, length_bytes: int) -> None:
+        await self._call_in_turn(_zero_ours_idle, path, offset_bytes, length_bytes)
+
+    async def end_zeroing(self, path: str) -> None:
+        await self._calls.call(partial(idle_zeroing.close, path), CALL_TIMEOUT_S, f"close {path}")
+
+    async def wait_for_wipes(self, path: str, offset_bytes: int, length_bytes: int) -> None:
+        await self._call_in_turn(direct_io.wait_for_writers, path, offset_bytes, length_bytes)
+
+    async def _call_in_turn(
+        self, act: Callable[[str, int, int], None], path: str, offset_bytes: int, length_bytes: int
+    ) -> None:
+        """These calls share a key, because one that has timed out may not hold its lock yet."""
         await self._calls.call(
-            partial(_zero_ours, path, offset_bytes, length_bytes),
+            partial(act, path, offset_bytes, length_bytes),
             WIPE_TIMEOUT_S,
             f"wipe {path}",
             exclusive_key=f"wipe {path}",
@@ -263,6 +283,14 @@ def parse_diskstats(text: str) -> dict[str, Activity]:
     return found
 
 
+def _drive_activity(kernel_name: str) -> Activity:
+    # The attribute has the fields of a line of /proc/diskstats, from the fourth on.
+    counters = sysfs.attribute(sysfs.whole(_CLASS / kernel_name) / "stat")
+    if counters is None:
+        raise NotFoundError(f"there is no disk {kernel_name}")
+    return parse_diskstats(f"0 0 {kernel_name} {counters}")[kernel_name]
+
+
 def describe_signatures(wipefs_json: str) -> str:
     """Returns the output of `wipefs --json` as text, such as "GPT partition table", or empty."""
     if not wipefs_json.strip():
@@ -340,14 +368,24 @@ def _refuse_used(path: str, mode: int = os.O_RDWR) -> None:
         ) from error
 
 
-def _write_ours(path: str, offset_bytes: int, content: bytes) -> None:
-    _refuse_taken(path)
+def _refuse_others(path: str, mode: int = os.O_RDWR) -> None:
+    """Raises ConflictError if anything but vastskyd's extents uses the disk exclusively."""
     try:
-        _refuse_used(path)  # also finds users that only the kernel knows, such as btrfs
+        _refuse_used(path, mode)  # also finds users that only the kernel knows, such as btrfs
     except ConflictError:
         if not _has_extents(path):  # checked last, because the first extent may be new
             raise
+
+
+def _write_ours(path: str, offset_bytes: int, content: bytes) -> None:
+    _refuse_taken(path)
+    _refuse_others(path)
     direct_io.write(path, offset_bytes, content)
+
+
+def _zero_ours_idle(path: str, offset_bytes: int, length_bytes: int) -> None:
+    _refuse_others(path, os.O_RDONLY)  # udev would probe the disk after an open for writing
+    idle_zeroing.zero(path, offset_bytes, length_bytes)
 
 
 def _zero_ours(path: str, offset_bytes: int, length_bytes: int) -> None:

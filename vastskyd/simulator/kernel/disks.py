@@ -4,7 +4,10 @@ of one host."""
 import asyncio
 import itertools
 import random
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from typing import Any
 
 import msgspec
 
@@ -73,7 +76,8 @@ class FakeMedia:
 
     `found` is a foreign signature. `done` counts accesses. `cache` is None if every write is
     durable. `smart` is the disk's SMART data, unless it is `asleep`. `drive`, `file` and
-    `sector_bytes` are as in ports.BlockDevice. `zero_bytes_s` is the wipe rate.
+    `sector_bytes` are as in ports.BlockDevice. `zero_bytes_s` is the wipe rate, `zeroed_bytes`
+    counts what was wiped, and `idle_delay_s` is how long requests at idle priority are held back.
     """
 
     serial: str
@@ -96,6 +100,8 @@ class FakeMedia:
     sector_bytes: int = 512
     unseen: bool = False
     zero_bytes_s: float = FAST_ZERO_BYTES_S
+    zeroed_bytes: int = 0
+    idle_delay_s: float = 0.0
 
     def _used(self) -> set[int]:
         """Returns the grains that have content or a defect."""
@@ -161,6 +167,7 @@ class FakeMedia:
         for grain in sorted({first, *used, first + count - 1}):
             self.access(Bio(Op.WRITE, grain, 0))
             self.data.pop(grain, None)
+        self.zeroed_bytes += count * GRAIN_BYTES
 
     def is_member(self) -> bool:
         return any(content.startswith(MAGIC) for content in self.slots)
@@ -185,6 +192,7 @@ class DiskBlock(Block):
         # As in kernel/direct_io.py: writes and slot reads wait for earlier ones.
         self.order = asyncio.Lock()
         self.wipe_order = asyncio.Lock()
+        self._wipes: dict[asyncio.Event, range] = {}
 
     @property
     def stable_path(self) -> str:
@@ -212,6 +220,26 @@ class DiskBlock(Block):
         if self.pulled:
             raise IoError(f"{self.name}: the disk was pulled")
         return self.media.access(bio)
+
+    @asynccontextmanager
+    async def wiping(self, first: int, count: int) -> AsyncIterator[None]:
+        """Locks the grains, as kernel/direct_io.py does."""
+        await self.wait_for_wipes(first, count)
+        ended = asyncio.Event()
+        self._wipes[ended] = range(first, first + count)
+        try:
+            yield
+        finally:
+            del self._wipes[ended]
+            ended.set()
+
+    async def wait_for_wipes(self, first: int, count: int) -> None:
+        while ends := [
+            ended
+            for ended, locked in self._wipes.items()
+            if locked.start < first + count and first < locked.stop
+        ]:
+            await ends[0].wait()
 
     def activity(self) -> Activity:
         return Activity(self.media.done, self.took_s, len(self._taken))
@@ -284,6 +312,13 @@ class FakeDisks:
         async with self._door.step("disks.activity"):
             blocks = [b for b in self._kernel.blocks.values() if isinstance(b, DiskBlock)]
             return {block.name: block.activity() for block in blocks}
+
+    async def drive_activity(self, kernel_name: str) -> Activity:
+        async with self._door.step("disks.drive_activity"):
+            block = self._kernel.blocks.get(kernel_name)
+            if not isinstance(block, DiskBlock) or block.pulled:
+                raise NotFoundError(f"there is no disk {kernel_name}")
+            return block.activity()
 
     async def turn_off_write_cache(self, path: str) -> None:
         async with self._door.step("disks.turn_off_write_cache"):
@@ -360,16 +395,47 @@ class FakeDisks:
             first, count = grains(offset_bytes), grains(length_bytes)
             block = self._usable(path)
             work = self._wipe(block, first, count)
-            timeout_s = CALL_TIMEOUT_S + 2 * length_bytes / block.media.zero_bytes_s
-            await self._kernel.call("wipe", work, timeout_s, exclusive_key=f"wipe {path}")
+            await self._call_in_turn(block, path, work, length_bytes)
 
-    async def _wipe(self, block: DiskBlock, first: int, count: int) -> None:
+    async def zero_idle(self, path: str, offset_bytes: int, length_bytes: int) -> None:
+        async with self._door.step("disks.zero_idle"):
+            block = self._usable(path)
+            is_member, found = _look(block)
+            if not is_member and found.startswith("in use"):
+                raise ConflictError(f"{path} is {found}")
+            work = self._zero_idle(block, grains(offset_bytes), grains(length_bytes))
+            await self._call_in_turn(block, path, work, length_bytes)
+
+    async def end_zeroing(self, path: str) -> None:
+        self._door.check()
+
+    async def wait_for_wipes(self, path: str, offset_bytes: int, length_bytes: int) -> None:
+        async with self._door.step("disks.wait_for_wipes"):
+            block = self._usable(path)
+            work = block.wait_for_wipes(grains(offset_bytes), grains(length_bytes))
+            await self._call_in_turn(block, path, work, 0)
+
+    async def _call_in_turn(
+        self, block: DiskBlock, path: str, work: Coroutine[Any, Any, None], length_bytes: int
+    ) -> None:
+        timeout_s = CALL_TIMEOUT_S + 2 * length_bytes / block.media.zero_bytes_s
+        await self._kernel.call("wipe", work, timeout_s, exclusive_key=f"wipe {path}")
+
+    async def _zero_idle(self, block: DiskBlock, first: int, count: int) -> None:
+        began_s = self._kernel.loop.time()
+        await self._wipe(block, first, count, block.media.idle_delay_s)
+        block.took_s += self._kernel.loop.time() - began_s
+
+    async def _wipe(self, block: DiskBlock, first: int, count: int, held_s: float = 0.0) -> None:
         """Wipes in steps, so that a power failure leaves it half done."""
         step = 1 if count <= WIPE_GRAINS_AT_ONCE else count // _LARGE_WIPE_STEPS
-        async with block.wipe_order:
-            for grain in range(first, first + count, step):
-                await self._clear(block, grain, min(step, first + count - grain))
-            block.media.flush()
+        async with block.wiping(first, count):
+            if held_s:
+                await asyncio.sleep(held_s)
+            async with block.wipe_order:
+                for grain in range(first, first + count, step):
+                    await self._clear(block, grain, min(step, first + count - grain))
+                block.media.flush()
 
     async def _clear(self, block: DiskBlock, grain: int, count: int = 1) -> None:
         media = block.media
