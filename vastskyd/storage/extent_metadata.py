@@ -1,4 +1,4 @@
-"""Updates a disk's metadata to match the desired extents."""
+"""Updates a disk's metadata to match the desired extents, and its zeroed ranges."""
 
 from collections.abc import Iterable
 
@@ -10,10 +10,12 @@ from vastskyd.model.ondisk.disk_metadata import (
     MIRROR_FEATURE,
     PARITY_FEATURE,
     POOL_FEATURE,
+    ZEROED_MAX,
     DiskDescription,
     ExtentRecord,
     ExtentRecordState,
 )
+from vastskyd.model.ranges import Range, difference, free_ranges
 from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec
 
 
@@ -54,9 +56,24 @@ def with_extents(description: DiskDescription, extents: Iterable[ExtentRecord]) 
         features.add(PARITY_FEATURE)
     if any(record.map_bytes for record in ordered):
         features.add(POOL_FEATURE)
-    return msgspec.structs.replace(
+    changed = msgspec.structs.replace(
         description, extents=ordered, required_features=tuple(sorted(features))
     )
+    return with_zeroed(changed, ()) if changed.zeroed else changed
+
+
+def with_zeroed(description: DiskDescription, more: Iterable[Range]) -> DiskDescription:
+    """Returns the metadata with these zeroed ranges added, and without those that may hold data.
+
+    Of too many ranges the last are dropped, because zeroing proceeds from the start.
+    """
+    ranges = (*description.zeroed, *more)
+    zeroed = difference(description.area, ranges, description.written_ranges())
+    return msgspec.structs.replace(description, zeroed=zeroed[:ZEROED_MAX])
+
+
+def free_space(description: DiskDescription) -> list[Range]:
+    return free_ranges(description.area, (each.span for each in description.extents))
 
 
 def _updated(spec: ExtentSpec, record: ExtentRecord | None) -> ExtentRecord:

@@ -12,6 +12,7 @@ from typing import ClassVar
 import msgspec
 
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, VolumeId
+from vastskyd.model.ranges import difference
 from vastskyd.model.record import SparseRecord
 from vastskyd.model.state.desired_state import RecoveryMetadata
 from vastskyd.model.units import KIB, MIB
@@ -41,11 +42,15 @@ class ExtentRecord(RecoveryMetadata, kw_only=True):
     def end_bytes(self) -> int:
         return self.offset_bytes + self.length_bytes
 
+    @property
+    def span(self) -> tuple[int, int]:
+        return self.offset_bytes, self.end_bytes
+
 
 class DiskDescription(SparseRecord):
     """The complete metadata of a disk. Extents and clean ranges do not overlap."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"required_features": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"required_features": 1, "zeroed": 2}
 
     cluster: ClusterId
     disk: DiskId
@@ -55,7 +60,7 @@ class DiskDescription(SparseRecord):
     cluster_name: str = ""
     extents: tuple[ExtentRecord, ...] = ()
     clean: tuple[tuple[int, int], ...] = ()
-    """The unallocated ranges that are known to read as zeros, as (start, end) pairs."""
+    """Unused. Older releases keep it unchanged and then refuse extents there; see `zeroed`."""
     deleted: tuple[VolumeId, ...] = ()
     """The most recently deleted volumes that had an extent here.
 
@@ -67,6 +72,18 @@ class DiskDescription(SparseRecord):
     A release adds a feature for each field that an older vastskyd must neither ignore nor drop when
     it rewrites the metadata.
     """
+    zeroed: tuple[tuple[int, int], ...] = ()
+    """The ranges that are known to read as zeros, as sorted (start, end) pairs. They are free, or
+    belong to extents that are being prepared. An older release drops them when it adds an extent.
+    """
+
+    @property
+    def area(self) -> tuple[int, int]:
+        return self.area_start_bytes, self.area_end_bytes
+
+    def written_ranges(self) -> list[tuple[int, int]]:
+        """Returns the ranges of the extents that may hold data."""
+        return [e.span for e in self.extents if e.state is not ExtentRecordState.PREPARING]
 
 
 MIRROR_FEATURE = "mirror"
@@ -85,7 +102,7 @@ PARITY_FEATURE = "parity"
 def problem(description: DiskDescription) -> str:
     """Returns why the metadata must not be written or used, or an empty string.
 
-    For example, if a clean range overlapped an extent, the manager would mistake data for zeros.
+    For example, if a zeroed range overlapped an extent, its data would be mistaken for zeros.
     """
     if not 0 <= description.area_start_bytes <= description.area_end_bytes:
         return "its area ends before it begins"
@@ -111,6 +128,10 @@ def problem(description: DiskDescription) -> str:
         position, before = end, what
     if position > description.area_end_bytes:
         return f"{before} extends beyond the area"
+    if (zeroed := description.zeroed) and zeroed != difference(
+        description.area, zeroed, description.written_ranges()
+    ):
+        return "its zeroed ranges are out of order, outside the area, or overlap an extent"
     return ""
 
 
@@ -136,3 +157,5 @@ EXTENTS_MAX = 800
 LEGS_MAX = 5
 PARITY_LEGS_MAX = 10
 DELETED_MAX = 128
+# More than a disk has free ranges, so that all of them can be recorded as zeroed.
+ZEROED_MAX = 1024
