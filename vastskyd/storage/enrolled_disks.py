@@ -351,6 +351,18 @@ class EnrolledDisks:
             enrolled.unsure = False
             enrolled.unstored = unstored_settings(description)
 
+    async def verify(self, enrolled: EnrolledDisk) -> None:
+        """Raises ConflictError if another program or host has replaced the disk's metadata."""
+        known = enrolled.current
+        found = choose((await self._disks.read_slots(enrolled.path)).slots)
+        was_written = enrolled.unsure or enrolled.current is not known
+        if not (
+            isinstance(found, Current)
+            and found.description.disk == known.description.disk
+            and (found.generation == known.generation or was_written)
+        ):
+            raise ConflictError("its metadata was changed by another program or host")
+
     @property
     def overflow(self) -> str:
         """Which settings a rebuild of the database would not find on this host's disks."""

@@ -30,13 +30,19 @@ class LatencyMonitor:
 
     def __init__(self) -> None:
         self._latencies: dict[str, _Latency] = {}
+        self._excused_s: dict[str, float] = {}
 
     def update(self, activities: Mapping[str, Activity], now_s: float) -> None:
         """Takes a new sample of the kernel's counters. Disks without counters are forgotten."""
         self._latencies = {
-            name: self._sample(self._latencies.get(name), activity, now_s)
-            for name, activity in activities.items()
+            name: self._sample(name, activity, now_s) for name, activity in activities.items()
         }
+        self._excused_s = {name: s for name, s in self._excused_s.items() if name in activities}
+
+    def excuse(self, kernel_name: str, until_s: float) -> None:
+        """Ignores the intervals that begin before `until_s`: they contain requests at idle
+        priority, whose latency says nothing about the disk."""
+        self._excused_s[kernel_name] = until_s
 
     def slow_ms(self, kernel_name: str) -> int:
         """Returns the average latency of a slow disk; 0 if the disk is not slow."""
@@ -50,13 +56,15 @@ class LatencyMonitor:
         latency = self._latencies.get(kernel_name)
         return latency is not None and latency.slow and latency.idle
 
-    @staticmethod
-    def _sample(before: _Latency | None, activity: Activity, now_s: float) -> _Latency:
+    def _sample(self, name: str, activity: Activity, now_s: float) -> _Latency:
+        before = self._latencies.get(name)
         if before is None:
             return _Latency(now_s, activity)
         elapsed_s = now_s - before.sampled_s
         if elapsed_s < _INTERVAL_S:
             return before
+        if before.sampled_s < self._excused_s.get(name, before.sampled_s):
+            return msgspec.structs.replace(before, sampled_s=now_s, activity=activity)
         taken_s = request_s(before.activity, activity, elapsed_s)
         slow = is_slow(before.slow, taken_s)
         if taken_s is None:

@@ -24,10 +24,25 @@ class DiskCondition(StrEnum):
     REFUSED = "refused"  # enrolment was refused
 
 
+class ZeroingState(StrEnum):
+    """The state of the background zeroing of a disk's free space."""
+
+    RUNNING = "running"
+    WAITING = "waiting"  # for the disk to become idle
+    DONE = "done"
+    FAILED = "failed"  # it is retried
+    OFF = "off"
+
+
 class DiskStatus(SparseRecord):
     """An enrolled disk, or one that should be."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"sector_bytes": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "sector_bytes": 1,
+        "zeroed_bytes": 2,
+        "zeroing": 2,
+        "zeroing_error": 2,
+    }
 
     id: DiskId
     path: str
@@ -51,6 +66,10 @@ class DiskStatus(SparseRecord):
     """Its other names under /dev."""
     sector_bytes: int = 0
     """The size of a logical sector; 0 if not known."""
+    zeroed_bytes: int = 0
+    """The free space that the disk's metadata records as zeroed."""
+    zeroing: ZeroingState = ZeroingState.OFF
+    zeroing_error: str = ""
 
 
 class DiskClaim(SparseRecord):
@@ -88,7 +107,7 @@ class ExtentCondition(StrEnum):
 class ExtentStatus(SparseRecord):
     """An extent as recorded in its disk's metadata."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "rate_bytes": 2}
 
     id: ExtentId
     condition: ExtentCondition
@@ -99,8 +118,10 @@ class ExtentStatus(SparseRecord):
     transport: Transport = Transport.NBD
     """How it is exported."""
     done_bytes: int = 0
-    """How much is wiped."""
+    """How much is wiped, or needs no wipe."""
     message: str = ""
+    rate_bytes: int = 0
+    """While it is wiped: the recent bytes per second of one wipe on its disk; 0 if unknown."""
 
 
 class StorageReportedState(SparseRecord):
