@@ -35,6 +35,7 @@ from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.transport import Export, ExportServer, Target
 from vastskyd.ports.unexpected_errors import as_vastsky_error
+from vastskyd.storage.background_zeroing import BackgroundZeroing
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 from vastskyd.storage.extent_metadata import find, with_specs
 from vastskyd.storage.extent_status import CONDITIONS, local_legs, pool_extent_status
@@ -98,7 +99,10 @@ class StorageRole:
         self._smart = SmartMonitor(smart, clock, smart_interval_s, changed)
         self._enrolled = EnrolledDisks(disks, cluster, cluster_name, self._smart, self._latency)
         self._enrolled.auto_enroll = auto_enroll
-        self._wiper = Wiper(self._enrolled, disks, clock, changed)
+        self._zeroing = BackgroundZeroing(
+            self._enrolled, disks, self._latency, clock, changed, 16 * wipe_chunk_bytes
+        )
+        self._wiper = Wiper(self._enrolled, disks, self._zeroing, clock, changed)
         self._wiper.chunk_bytes = wipe_chunk_bytes
         self._started_s = clock.monotonic_s()
         self._scanned_s = float("-inf")
@@ -131,6 +135,10 @@ class StorageRole:
         self._enrolled.auto_enroll = patterns
         self._changed()
 
+    def set_zeroing_rate(self, rate_bytes_s: int) -> None:
+        """Limits the background zeroing of each disk; 0 turns it off."""
+        self._zeroing.rate_bytes_s = rate_bytes_s
+
     def rest_s(self, most_s: float) -> float:
         """Returns the time until the next pass is due if nothing changes, at most `most_s`."""
         if not self._scan_due:
@@ -147,7 +155,8 @@ class StorageRole:
         tasks = list(self._test_reads.values())
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, self._wiper.stop(), self._smart.stop(), return_exceptions=True)
+        stops = (self._wiper.stop(), self._zeroing.stop(), self._smart.stop())
+        await asyncio.gather(*tasks, *stops, return_exceptions=True)
 
     async def converge(
         self, desired: StorageDesiredState | None, revision: int
@@ -175,6 +184,7 @@ class StorageRole:
         for disk in desired.disks:
             if disk.enrol and self._enrolled.get(disk.id) is None:
                 await self._enrolled.enrol(disk)
+        self._zeroing.update(desired)
         if self._is_clear and _is_empty(desired):  # as on most heads without disks
             return self._with_disks(desired, StorageReportedState())
         last = self._converged
@@ -513,7 +523,8 @@ class StorageRole:
     ) -> StorageReportedState:
         """Returns the report with the present state of the disks."""
         settled = self._clock.monotonic_s() - self._started_s >= _SETTLE_S
-        disks = self._enrolled.statuses(desired.disks, settled=settled)
+        statuses = self._enrolled.statuses(desired.disks, settled=settled)
+        disks = tuple(map(self._zeroing.with_progress, statuses))
         candidates = self._enrolled.candidates()
         if (disks, candidates) == (report.disks, report.candidates):
             return report
@@ -550,8 +561,9 @@ class StorageRole:
             set_revision=record.set_revision,
             exported_to=None if export is None else export.head,
             transport=Transport.NBD if export is None else export.transport,
-            done_bytes=self._wiper.done_bytes(spec.id),
+            done_bytes=0 if condition is ExtentCondition.READY else self._wiper.done_bytes(spec.id),
             message=why,
+            rate_bytes=self._wiper.rate_bytes(spec.id),
         )
 
 
