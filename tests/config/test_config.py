@@ -82,6 +82,8 @@ rate_min_kib_s = 0
 rate_max_kib_s = 4096
 [scrub]
 interval_h = 0
+[zeroing]
+rate_max_kib_s = 0
 [smart]
 interval_s = 60
 reallocated = 0

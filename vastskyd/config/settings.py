@@ -39,6 +39,7 @@ ALLOWED_VALUES: dict[str, str] = {
     "rebuild.rate_min_kib_s": "KiB/s from 0 to 100000000",
     "rebuild.rate_max_kib_s": "KiB/s from 1024 to 100000000",
     "scrub.interval_h": "hours from 1 to 87600 (ten years), or 0 for never",
+    "zeroing.rate_max_kib_s": "KiB/s from 1024 to 100000000, or 0 for no background zeroing",
     "smart.interval_s": "seconds from 10 to 604800 (a week), or 0 for never",
     "smart.reallocated": "a number of sectors from 1 to 1000000, or 0 for no warning",
     "smart.pending": "a number of sectors from 1 to 1000000, or 0 for no warning",
@@ -59,7 +60,9 @@ ALLOWED_VALUES: dict[str, str] = {
     "metrics.port": "a TCP port from 1 to 65535",
     "metrics.allow": "a list of at most 64 networks",
 }
-TABLES = ("timeouts", "rebuild", "scrub", "smart", "placement", "serve", "xmlrpc", "metrics")
+TABLES = (
+    "timeouts", "rebuild", "scrub", "zeroing", "smart", "placement", "serve", "xmlrpc", "metrics",
+)  # fmt: skip
 ALLOWED_VALUES |= {table: f"a table: [{table}]" for table in TABLES}
 
 
@@ -118,6 +121,12 @@ class Scrub(Record):
     """How often the copies of each volume are compared. 0: only on request."""
 
     interval_h: Annotated[int, msgspec.Meta(ge=0, le=87_600)] = 672
+
+
+class Zeroing(Record):
+    """How fast a storage host zeroes the free space of each idle disk. 0: not at all."""
+
+    rate_max_kib_s: Annotated[int, msgspec.Meta(ge=0, le=100_000_000)] = 100_000_000
 
 
 class Smart(Record):
@@ -185,6 +194,7 @@ class Config(Record):
     timeouts: Timeouts = Timeouts()
     rebuild: Rebuild = Rebuild()
     scrub: Scrub = Scrub()
+    zeroing: Zeroing = Zeroing()
     smart: Smart = Smart()
     placement: Placement = Placement()
     serve: Serve = Serve()
@@ -218,6 +228,7 @@ def config_of(settings: Mapping[str, Any]) -> Config:
 CHECKS: dict[str, Callable[[Config], bool]] = {
     "roles": lambda config: _are_different(config.roles or ()),
     "addresses": lambda config: _are_different([own_address(each) for each in config.addresses]),
+    "zeroing.rate_max_kib_s": lambda config: not 0 < config.zeroing.rate_max_kib_s < 1024,
     "smart.interval_s": lambda config: (
         config.smart.interval_s == 0 or config.smart.interval_s >= 10
     ),

@@ -70,6 +70,7 @@ class Tuning(msgspec.Struct, frozen=True):
     # Not a setting: simulations of large volumes save work with larger chunks.
     wipe_chunk_bytes: int = WIPE_CHUNK_BYTES
     allowed_units: tuple[str, ...] = ()
+    zeroing_bytes_s: int = 0
 
 
 class _PeersWithSelf:
@@ -173,6 +174,7 @@ class ClusterNode:
             tuning.auto_enroll,
             tuning.wipe_chunk_bytes,
         )
+        storage.set_zeroing_rate(tuning.zeroing_bytes_s)
         self._agent.add_service("storage", storage)
         self._agent.add_loop("export servers", storage.follow_servers)
         return storage
@@ -251,6 +253,7 @@ class ClusterNode:
             self._head.set_allowed_units(tuning.allowed_units)
         if self._storage is not None:
             self._storage.set_smart_interval(tuning.smart_interval_s)
+            self._storage.set_zeroing_rate(tuning.zeroing_bytes_s)
             self._storage.set_auto_enroll(tuning.auto_enroll)
 
     async def forward(self, request: Record) -> Record:
