@@ -203,7 +203,7 @@ def wait_visibly(
     """Waits for the job, or for `until` to be true, and returns the job. On Ctrl-C, prints how to
     resume waiting for it, or for all `running` jobs."""
     try:
-        return _wait(client, job, until, bar=not as_json and sys.stderr.isatty())
+        return _wait(client, job, until, quiet=as_json)
     except KeyboardInterrupt:
         say(err=True)
         for each in running or (job,):
@@ -239,17 +239,33 @@ def ask_job(client: "Client", job: JobId) -> Job:
     return client.ask(requests.ShowJob(job=job), views.JobList).jobs[0]
 
 
-def _wait(client: "Client", job: Job, until: Callable[[], bool] | None, *, bar: bool) -> Job:
+def _wait(client: "Client", job: Job, until: Callable[[], bool] | None, *, quiet: bool) -> Job:
     if job.state is JobState.RUNNING:
         job = _next(client, job, QUICK_S)
     if job.state is not JobState.RUNNING or (until is not None and until()):
         return job
-    if not bar:
+    if quiet:
         return _wait_for_end(client, job, until=until)
+    if not sys.stderr.isatty():
+        return _wait_for_end(client, job, _with_hint(lambda _: None), until)
     from vastskyd.cli.output.progress_bar import JobBar  # noqa: PLC0415 - rich is slow to load
 
     with JobBar() as progress:
-        return _wait_for_end(client, job, progress.show, until)
+        return _wait_for_end(client, job, _with_hint(progress.show), until)
+
+
+def _with_hint(show: Callable[[Job], None]) -> Callable[[Job], None]:
+    """Extends `show` to print the first hint of a running job."""
+    is_printed = False
+
+    def show_with_hint(job: Job) -> None:
+        nonlocal is_printed
+        if job.hint and not is_printed:
+            is_printed = True
+            say(f"hint: {job.hint}", err=True)
+        show(job)
+
+    return show_with_hint
 
 
 def _wait_for_end(

@@ -25,6 +25,9 @@ LOCAL_STATE = Metric(
 DISK = Metric("vastsky_disk_info", "A disk of this host; always 1", (*_DISK, "serial", "device"))
 DISK_SIZE = Metric("vastsky_disk_size_bytes", "The disk's size", _DISK)
 DISK_FREE = Metric("vastsky_disk_free_bytes", "The disk's free space for volumes", _DISK)
+DISK_ZEROED = Metric(
+    "vastsky_disk_zeroed_bytes", "The part of the disk's free space that is zeroed", _DISK
+)
 TEMPERATURE = Metric("vastsky_disk_temperature_celsius", "The disk's temperature", _DISK)
 WEAR = Metric(
     "vastsky_disk_wear_ratio", "The used share of the disk's rated life; may exceed 1", _DISK
@@ -97,6 +100,7 @@ def disk_metrics(disks: Sequence[DiskView], counters: Mapping[str, BlockCounters
     yield Family(DISK, (((*ids[disk.id], disk.serial, disk.device), 1) for disk in disks))
     yield Family(DISK_SIZE, ((ids[disk.id], disk.size_bytes) for disk in disks))
     yield Family(DISK_FREE, ((ids[disk.id], disk.free_bytes) for disk in disks))
+    yield Family(DISK_ZEROED, ((ids[disk.id], disk.zeroed_bytes) for disk in disks))
     read = [(ids[disk.id], disk.smart) for disk in disks if disk.smart is not None]
     yield Family(
         TEMPERATURE,

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.model.api.disk_view import candidate_view, disk_message, smart_view
+from vastskyd.model.api.disk_view import candidate_view, disk_message, smart_view, with_zeroing
 from vastskyd.model.api.views import DiskView, LocalVolume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX
 from vastskyd.model.cluster.records import DiskState, LegState
@@ -150,7 +150,7 @@ def _local_disk(
     area_bytes = status.area_end_bytes - status.area_start_bytes
     if status.message:
         info = msgspec.structs.replace(info, reason=status.message)
-    return DiskView(
+    view = DiskView(
         id=spec.id,
         node=node,
         path=status.path or spec.path,
@@ -169,6 +169,7 @@ def _local_disk(
         sector_bytes=status.sector_bytes,
         device=kernel_path((status.path, *status.aliases)),
     )
+    return with_zeroing(view, status)
 
 
 def _local_state(spec: DiskSpec, status: DiskStatus | None) -> str:

@@ -21,6 +21,7 @@ def show_disk(view: views.DiskView) -> None:
             ("Device", view.device if view.device != view.path else ""),
             ("Serial", view.serial),
             ("Size", free),
+            ("Zeroed", _zeroed(view)),
             ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
             ("State", paint(view.state)),
             ("Volumes", ", ".join(view.volumes)),
@@ -28,6 +29,11 @@ def show_disk(view: views.DiskView) -> None:
             *(_health(view.smart) if view.id else ()),
         )
     )
+
+
+def _zeroed(view: views.DiskView) -> str:
+    off = "; background zeroing is off" * (view.zeroing == "off")
+    return f"{format_size(view.zeroed_bytes)} of the free space{off}" if view.zeroing else ""
 
 
 def _health(smart: views.SmartView | None) -> tuple[tuple[str, str], ...]:

@@ -3,7 +3,8 @@
 Neither is stored. Each job kind has one function in _PROGRESS, and every running job has a message.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -28,12 +29,21 @@ from vastskyd.manager.state.stores import part_name, store_of
 from vastskyd.manager.state.waiting import waiting_for_disks, waiting_for_nodes
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.pools import snapshot_obstacle
-from vastskyd.model.cluster.records import AttachmentState, ExtentState, LegState, Segment, Volume
+from vastskyd.model.cluster.records import (
+    AttachmentState,
+    Extent,
+    ExtentState,
+    LegState,
+    Segment,
+    Volume,
+)
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import recovery_set
-from vastskyd.model.state.reported_state import LegCondition
+from vastskyd.model.state.reported_state import ExtentCondition, LegCondition
+from vastskyd.model.times import format_duration
 
 _RATE_AFTER_S = 1.0
+_LONG_S = 60.0
 _DISKS_NAMED_MAX = 2
 
 Progress = tuple[int, str]
@@ -46,13 +56,15 @@ def with_progress(context: PlanningContext, job: Job) -> Job:
         return job
     done_bytes, message = _PROGRESS[job.kind](context, job)
     done_bytes = min(done_bytes, job.total_bytes)
-    rate_bytes, expected_end_s = _rate(context, job, done_bytes)
+    zeroing = _zeroing_rate(context, job)
+    rate_bytes, expected_end_s = zeroing or _rate(context, job, done_bytes)
     return msgspec.structs.replace(
         job,
         done_bytes=done_bytes,
         rate_bytes=rate_bytes,
         expected_end_s=expected_end_s,
         message=job.message or message or "finishing",
+        hint=_thin_hint(context, job, expected_end_s - context.wall_s) or job.hint,
     )
 
 
@@ -63,6 +75,37 @@ def _rate(context: PlanningContext, job: Job, done_bytes: int) -> tuple[int, flo
         return 0, 0.0
     left_s = (job.total_bytes - done_bytes) * took_s / done_bytes
     return round(done_bytes / took_s), float(round(context.wall_s + left_s))
+
+
+def _zeroing_rate(context: PlanningContext, job: Job) -> tuple[int, float] | None:
+    """Like `_rate`, for a job that waits for new extents. It ends with its slowest disk, and space
+    that was zeroed already says nothing about the speed. None for other jobs."""
+    volume = context.records.volumes.get(VolumeId(job.subject))
+    if volume is None or job.kind not in (JobKind.CREATE, JobKind.SHARE, JobKind.GROW):
+        return None
+    left_bytes, rates = Counter[DiskId](), dict[DiskId, int]()
+    segments = volume.growing if job.kind is JobKind.GROW else volume.segments
+    for extent, done_bytes, rate_bytes in _extent_progress(context, _new_extents(volume, segments)):
+        if done_bytes < extent.length_bytes:
+            left_bytes[extent.disk] += extent.length_bytes - done_bytes
+            rates[extent.disk] = max(rate_bytes, rates.get(extent.disk, 0))
+    if not rates or not all(rates.values()):  # older releases report no rate
+        return None
+    left_s = max(left_bytes[disk] / rate_bytes for disk, rate_bytes in rates.items())
+    return sum(rates.values()), float(round(context.wall_s + left_s))
+
+
+def _thin_hint(context: PlanningContext, job: Job, left_s: float) -> str:
+    """Returns advice for the user who creates a thick volume, if that will take long."""
+    if job.kind is not JobKind.CREATE or left_s < _LONG_S:
+        return ""
+    volume = context.records.volumes.get(VolumeId(job.subject))
+    if volume is None or volume.pool is not None or store_of(context.records, volume):
+        return ""
+    return (
+        f"zeroing the space of {volume.name} will take about {format_duration(left_s)}; to avoid"
+        f" the wait, run `vastskyctl job cancel {job.id}` and create the volume with --thin"
+    )
 
 
 # --- steps that several kinds of jobs share ---------------------------------------------------
@@ -82,17 +125,28 @@ def _hosts(context: PlanningContext, extents: Iterable[ExtentId]) -> str:
     return ", ".join(sorted({node for each in extents if (node := context.node_of(each))}))
 
 
-def _preparation(context: PlanningContext, extents: Iterable[ExtentId]) -> Progress:
-    """Describes the zeroing of new extents. The message is empty once all are ready."""
-    done_bytes, pending = 0, []
+def _extent_progress(
+    context: PlanningContext, extents: Iterable[ExtentId]
+) -> Iterator[tuple[Extent, int, int]]:
+    """Yields each new extent, how much of it is zeroed, and the bytes per second of its wipe."""
     for extent in filter(None, map(context.records.extents.get, extents)):
         node = context.node_of(extent.id)
         status = None if node is None else context.node_status.extent(node, extent.id)
-        if extent.state is ExtentState.READY:
-            done_bytes += extent.length_bytes
+        is_ready = status is not None and status.condition is ExtentCondition.READY
+        if is_ready or extent.state is ExtentState.READY:
+            yield extent, extent.length_bytes, 0
+        elif node is None or status is None:
+            yield extent, 0, 0
         else:
-            done_bytes += 0 if status is None else status.done_bytes
-            pending.append(extent.id)
+            is_online = context.node_status[node].online
+            yield extent, status.done_bytes, status.rate_bytes if is_online else 0
+
+
+def _preparation(context: PlanningContext, extents: Iterable[ExtentId]) -> Progress:
+    """Describes the zeroing of new extents. The message is empty once all are ready."""
+    found = list(_extent_progress(context, extents))
+    done_bytes = sum(done_bytes for _, done_bytes, _ in found)
+    pending = [extent.id for extent, _, _ in found if extent.state is not ExtentState.READY]
     preparing = f"preparing extents on {_hosts(context, pending)}" if pending else ""
     return done_bytes, waiting_for_disks(context, pending) or preparing
 

@@ -38,7 +38,13 @@ from vastskyd.manager.state.context import PlanningContext, names_of, node_paths
 from vastskyd.manager.state.geometry import wanted_geometry
 from vastskyd.manager.state.placement import FreeSpace
 from vastskyd.manager.state.shortage import format_largest_size
-from vastskyd.model.api.disk_view import CANDIDATE, candidate_view, disk_message, smart_view
+from vastskyd.model.api.disk_view import (
+    CANDIDATE,
+    candidate_view,
+    disk_message,
+    smart_view,
+    with_zeroing,
+)
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import (
     ExplainPlacement,
@@ -315,7 +321,7 @@ def _is_wiping(context: PlanningContext, disk: Disk) -> bool:
 def _disk_view(context: PlanningContext, disk: Disk) -> DiskView:
     info = manager_disk_info(context, disk)
     wiping = _is_wiping(context, disk)
-    return DiskView(
+    view = DiskView(
         id=disk.id,
         node=disk.node,
         path=disk.path,
@@ -329,6 +335,8 @@ def _disk_view(context: PlanningContext, disk: Disk) -> DiskView:
         device=_device(context, disk),
         sector_bytes=disk.sector_bytes,
     )
+    host = context.node_status[disk.node]
+    return with_zeroing(view, host.disks.get(disk.id) if host.online else None)
 
 
 def _device(context: PlanningContext, disk: Disk) -> str:

@@ -67,7 +67,7 @@ class Job(Record):
     """The name of the error with which the job failed, as in org.vastsky.Vastsky1(5), ERRORS; empty
     if it did not fail."""
     hint: str = ""
-    """Advice on how to resolve the error; may be empty."""
+    """Advice on how to resolve the error, or how to avoid a long wait; may be empty."""
     segment: int = -1
     """The number of the segment that a rebuild restores, else -1."""
     extent: ExtentId = ExtentId("")
@@ -76,9 +76,10 @@ class Job(Record):
     """The user who started the job, such as `root on head1` or `uid 1000 on head2`; empty if the
     cluster started it."""
     rate_bytes: int = 0
-    """The average number of bytes per second; 0 if unknown."""
+    """The average number of bytes per second, or the recent one while space is zeroed; 0 if
+    unknown."""
     expected_end_s: PointInTime = 0.0
-    """When the job will end at the average rate; 0 if unknown."""
+    """When the job will end at that rate; 0 if unknown."""
 
     def goes_on_as(self, seen: "Job | None") -> bool:
         """Returns whether the job still runs and has not changed since it was `seen`. Ignores its

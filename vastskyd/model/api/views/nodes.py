@@ -101,7 +101,12 @@ class SmartView(Record):
 class DiskView(Record):
     """A disk of a storage host, enrolled or not."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"device": 1, "sector_bytes": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "device": 1,
+        "sector_bytes": 1,
+        "zeroed_bytes": 2,
+        "zeroing": 2,
+    }
 
     id: DiskId
     """The disk's id; empty if the disk is not enrolled."""
@@ -133,6 +138,13 @@ class DiskView(Record):
     boot; empty if the disk is not there."""
     sector_bytes: int = 0
     """The size of the disk's logical sectors; 0 if unknown."""
+    zeroed_bytes: int = 0
+    """The part of the free space that is known to be zeroed, so that new volumes can use it at
+    once. Updated about once a minute."""
+    zeroing: str = ""
+    """The state of the background zeroing of the free space: `running`, `waiting` (for the disk to
+    become idle), `done`, `failed` or `off`; empty if the disk is not enrolled, absent or
+    unreachable."""
 
 
 class NodeList(Record):
