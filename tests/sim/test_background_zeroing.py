@@ -148,7 +148,7 @@ async def enrolled(seed: int = 1) -> AsyncIterator[Host]:
     host.world.check()
 
 
-def test_all_free_space_is_zeroed_once_and_extents_are_left_alone() -> None:
+def test_free_space_is_zeroed_once_and_extents_never() -> None:
     async def main() -> None:
         async with enrolled() as host:
             known, forgotten = extent(20, 10), extent(50, 10, "f")
@@ -156,8 +156,9 @@ def test_all_free_space_is_zeroed_once_and_extents_are_left_alone() -> None:
             grains = await host.filled(known) + await host.filled(forgotten)
             host.wants(known)  # as from a manager that has lost a record
             host.rate_bytes_s = GIB
+            await host.until(lambda: not host.grains_with(OLD))
+            assert host.grains_with(NEW) == grains
             await host.until_state(ZeroingState.DONE)
-            assert (host.grains_with(OLD), host.grains_with(NEW)) == ([], grains)
             assert host.status.zeroed_bytes == (len(AREA) - 20) * MIB
             host.world.kill_daemon("store")
             await asyncio.sleep(2 * RECORD_S)
@@ -313,7 +314,8 @@ def test_zeroing_waits_while_the_disk_is_busy(latency_s: float, pause_s: float) 
             async with host.under_load(pause_s):
                 await asyncio.sleep(1)
                 before_bytes = host.media.zeroed_bytes
-                await host.until_state(ZeroingState.WAITING)
+                await asyncio.sleep(RECORD_S + 5)
+                assert host.status.zeroing is ZeroingState.WAITING
                 assert host.status.zeroed_bytes == host.media.zeroed_bytes == before_bytes
             await host.until_state(ZeroingState.DONE)
 
@@ -338,9 +340,9 @@ def test_zeroing_waits_for_a_foreground_wipe() -> None:
             await host.until(lambda: host.media.zeroed_bytes)
             host.wants(wanted := extent(100, 150))
             await host.until(lambda: not host.media.data.get(100))
-            before = host.grains_with(OLD)[0]
+            before = host.grains_with(OLD)[:1]
             await host.until(lambda: not host.media.data.get(249))
-            assert host.grains_with(OLD)[0] == before
+            assert host.grains_with(OLD)[:1] == before
             await host.until_extent(wanted, ExtentCondition.READY)
             await host.until_state(ZeroingState.DONE)
 
@@ -367,7 +369,9 @@ def test_failure_is_reported_and_retried() -> None:
             host.media.unwritable[100], host.rate_bytes_s = None, GIB
             await host.until_state(ZeroingState.FAILED)
             assert "medium error" in host.status.zeroing_error
-            assert all(end <= 100 * MIB for _, end in host.stored().description.zeroed)
+            await asyncio.sleep(RETRY_S + RECORD_S)
+            ((_, end),) = host.stored().description.zeroed
+            assert end <= 100 * MIB
             host.media.unwritable.clear()
             await host.until_state(ZeroingState.DONE, RETRY_S + 10)
             assert host.grains_with(OLD) == []

@@ -20,6 +20,7 @@ from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecordSta
 from vastskyd.model.ranges import Range, difference, total_bytes, with_range
 from vastskyd.model.state.desired_state import StorageDesiredState
 from vastskyd.model.state.reported_state import DiskStatus, ZeroingState
+from vastskyd.model.units import align_up
 from vastskyd.ports.disks import Disks
 from vastskyd.ports.host import Clock
 from vastskyd.ports.unexpected_errors import as_vastsky_error
@@ -32,7 +33,7 @@ log = logging.getLogger(__name__)
 
 # Progress is recorded, and so reported, once in this interval. A host's disks do so together.
 RECORD_S = 60.0
-RETRY_S = 600.0
+RETRY_S = 60.0
 # mq-deadline holds idle requests back for up to 10 s (prio_aging_expire). A chunk that takes much
 # longer shows a slow disk.
 _EXCUSED_S = 15.0
@@ -179,6 +180,7 @@ class BackgroundZeroing:
     async def _run(self, work: _Work) -> None:
         while self._is_enabled(work) and work.refresh().dirty:
             try:
+                await self._record_if_due(work)  # a chunk that always fails must not prevent it
                 if self._has_way(work) and await self._is_idle(work, pace.PAUSE_S):
                     await self._zero_while_idle(work)
                 await self._record_if_due(work)
@@ -222,7 +224,8 @@ class BackgroundZeroing:
             if not (self._has_way(work) and (left := work.left())):
                 return 0.0
             start, rate_bytes_s = left[0][0], self.rate_bytes_s
-            length_bytes = min(work.chunk_bytes, left[0][1] - start)
+            most_bytes = min(self._chunk_max_bytes, align_up(rate_bytes_s))
+            length_bytes = min(work.chunk_bytes, most_bytes, left[0][1] - start)
             name, began_s = work.enrolled.block.kernel_name, self._clock.monotonic_s()
             self._latency.excuse(name, began_s + _EXCUSED_S)
             await self._disks.zero_idle(work.enrolled.path, start, length_bytes)
@@ -230,8 +233,7 @@ class BackgroundZeroing:
         work.progressed_s, work.error = self._clock.monotonic_s(), ""
         took_s = work.progressed_s - began_s
         self._latency.excuse(name, began_s + min(took_s, _EXCUSED_S))
-        most_bytes = min(self._chunk_max_bytes, rate_bytes_s)
-        work.chunk_bytes = pace.next_chunk_bytes(length_bytes, took_s, most_bytes)
+        work.chunk_bytes = pace.next_chunk_bytes(length_bytes, took_s)
         return max(pace.PAUSE_S, length_bytes / rate_bytes_s - took_s)
 
     async def _verify(self, work: _Work) -> None:

@@ -25,11 +25,11 @@ def is_busy(before: Activity, after: Activity, elapsed_s: float) -> bool:
     )
 
 
-def next_chunk_bytes(chunk_bytes: int, took_s: float, most_bytes: float) -> int:
+def next_chunk_bytes(chunk_bytes: int, took_s: float) -> int:
     """Returns the size of the chunk that follows one that took `took_s`.
 
-    >>> [next_chunk_bytes(8 * MIB, took_s, 20 * MIB) // MIB for took_s in (0, 0.125, 1, 60)]
-    [20, 16, 2, 1]
+    >>> [next_chunk_bytes(8 * MIB, took_s) // MIB for took_s in (0, 0.125, 1, 60)]
+    [32, 16, 2, 1]
     """
     factor = CHUNK_S / max(took_s, CHUNK_S / _GROWTH_MAX)
-    return max(MIB, align_down(int(min(chunk_bytes * factor, most_bytes))))
+    return max(MIB, align_down(int(chunk_bytes * factor)))

@@ -423,19 +423,22 @@ class FakeDisks:
 
     async def _zero_idle(self, block: DiskBlock, first: int, count: int) -> None:
         began_s = self._kernel.loop.time()
-        await self._wipe(block, first, count, block.media.idle_delay_s)
+        async with block.wiping(first, count):
+            await asyncio.sleep(block.media.idle_delay_s)
+            await self._zero(block, first, count)
         block.took_s += self._kernel.loop.time() - began_s
 
-    async def _wipe(self, block: DiskBlock, first: int, count: int, held_s: float = 0.0) -> None:
-        """Wipes in steps, so that a power failure leaves it half done."""
-        step = 1 if count <= WIPE_GRAINS_AT_ONCE else count // _LARGE_WIPE_STEPS
+    async def _wipe(self, block: DiskBlock, first: int, count: int) -> None:
         async with block.wiping(first, count):
-            if held_s:
-                await asyncio.sleep(held_s)
-            async with block.wipe_order:
-                for grain in range(first, first + count, step):
-                    await self._clear(block, grain, min(step, first + count - grain))
-                block.media.flush()
+            await self._zero(block, first, count)
+
+    async def _zero(self, block: DiskBlock, first: int, count: int) -> None:
+        """Zeroes in steps, so that a power failure leaves it half done."""
+        step = 1 if count <= WIPE_GRAINS_AT_ONCE else count // _LARGE_WIPE_STEPS
+        async with block.wipe_order:
+            for grain in range(first, first + count, step):
+                await self._clear(block, grain, min(step, first + count - grain))
+            block.media.flush()
 
     async def _clear(self, block: DiskBlock, grain: int, count: int = 1) -> None:
         media = block.media
