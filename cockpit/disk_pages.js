@@ -98,6 +98,7 @@ export function viewOne({ disk, events }) {
                 [_("Host"), hostLink(disk.node)],
                 [_("Size"), size(disk.size_bytes)],
                 [_("Free"), freeSpace(disk)],
+                [_("Zeroed free space"), disk.zeroing && size(disk.zeroed_bytes)],
                 [_("Volumes"), commaList(disk.volumes.map(volumeLink))],
                 [_("Current kernel name"), disk.device && h("code", null, disk.device)],
                 [_("Sector size"), disk.sector_bytes > 0 && format(_("$0 bytes"), number(disk.sector_bytes))])),

@@ -286,6 +286,8 @@ DISK = Interface(
         Property("Smart", "smart"),
         Property("Device", "device"),
         Property("SectorBytes", "sector_bytes"),
+        Property("Zeroed", "zeroed_bytes"),
+        Property("Zeroing", "zeroing"),
     ),
 )  # fmt: skip
 

@@ -137,7 +137,8 @@ def enrol(
 
     A disk can be a whole drive, a partition, or a file set up with vastsky-file@.service. A path
     without NODE refers to this host. Disks that contain data or fail their SMART health check are
-    refused by default. A disk that is already enrolled is left unchanged, even with --wipe.
+    refused by default. A disk that is already enrolled is left unchanged, even with --wipe. The
+    free space of an enrolled disk is zeroed in the background.
 
     \b
     Examples:
