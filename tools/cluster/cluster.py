@@ -479,6 +479,12 @@ def unite(hosts: Hosts, disk: str) -> None:
     eventually("all hosts are online", lambda: hosts.online() == len(names), 60)
     for name in names:
         enrol(lab[name], disk)
+    eventually("all disks are zeroed", lambda: all(map(_is_settled, hosts.disks())), 90)
+
+
+def _is_settled(disk: views.DiskView) -> bool:
+    """Background zeroing must have ended before tests and benchmarks count writes."""
+    return disk.state == "online" and disk.zeroing not in ("running", "waiting")
 
 
 def enrol(guest: Guest, *disks: str) -> None:
@@ -516,8 +522,8 @@ def make_cluster(
     eventually("all disks are offered", lambda: len(hosts.offered()) == count, 60)
     hosts.enrol(hosts.offered())
     eventually(
-        "all disks are enrolled",
-        lambda: [disk.state for disk in hosts.disks()] == ["online"] * count,
+        "all disks are enrolled and zeroed",
+        lambda: sum(map(_is_settled, hosts.disks())) == count,
         90,
     )
     return cluster
