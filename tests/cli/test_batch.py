@@ -187,7 +187,7 @@ def test_all_jobs_start_before_the_first_wait(
     """Otherwise legs could move to a disk that is retired next."""
     begun: list[int] = []
 
-    def wait(client: object, started: Job, until: object, *, bar: bool) -> Job:
+    def wait(client: object, started: Job, until: object, *, quiet: bool) -> Job:
         begun.append(len(acts(cluster)))
         return started
 
@@ -196,6 +196,15 @@ def test_all_jobs_start_before_the_first_wait(
     assert begun == [2, 2]
     done = run("disk", "retire", A, B, "--no-wait")
     assert done.stdout.count("has started") == 2
+
+
+def test_hint_of_a_running_job_is_printed_once(run: Run, cluster: FakeCluster) -> None:
+    steps = [job(hint=f"it takes {left} h", done_bytes=9 - left) for left in (4, 3, 2, 1)]
+    cluster.steps = [*steps, job(state=JobState.DONE)]
+    done = run("volume", "create", "new", "1T")
+    assert (done.exit_code, done.stderr.count("hint: it takes")) == (0, 1)
+    cluster.steps = [*steps, job(state=JobState.DONE)]
+    assert run("volume", "create", "new", "1T", "--json").stderr == ""
 
 
 def test_enrolling_an_enrolled_disk_succeeds(run: Run, cluster: FakeCluster) -> None:

@@ -145,6 +145,20 @@ async def test_wipe_is_limited_to_its_range(world: World) -> None:
     assert await world.read(disk, start + 2 * MIB, 4096) == BLOCK
 
 
+async def test_idle_zeroing_is_limited_to_its_range(world: World) -> None:
+    disk = await world.make_disk(SIZE)
+    start = AREA_START_BYTES
+    for at in (start - 4096, start, start + 2 * MIB - 4096, start + 2 * MIB):
+        await world.write(disk, at, BLOCK)
+    await world.disks.zero_idle(disk, start, MIB)
+    await world.disks.zero_idle(disk, start + MIB, MIB)
+    await world.disks.wait_for_wipes(disk, start, 2 * MIB)
+    await world.disks.end_zeroing(disk)
+    assert await world.read(disk, start, 2 * MIB) == bytes(2 * MIB)
+    assert await world.read(disk, start - 4096, 4096) == BLOCK
+    assert await world.read(disk, start + 2 * MIB, 4096) == BLOCK
+
+
 async def test_a_disk_that_answers_with_errors(world: World) -> None:
     (bad,) = await world.make_legs(1, SIZE)
     await world.fail_path(bad)

@@ -268,6 +268,19 @@ def test_maximum_number_of_extents_always_fits() -> None:
     assert decode(content)[0] == largest(EXTENTS_MAX)
 
 
+def test_zeroed_ranges_are_left_out_where_they_do_not_fit() -> None:
+    bare = msgspec.structs.replace(largest(EXTENTS_MAX), area_start_bytes=0)
+    many = tuple((start, start + 1) for start in range(2**40, 2**40 + 2**16, 2))
+    assert decode(encode(msgspec.structs.replace(bare, zeroed=many), 1))[0] == bare
+
+
+def test_zeroed_range_must_not_overlap_data() -> None:
+    bare = largest(1)
+    used = msgspec.structs.replace(bare.extents[0], state=ExtentRecordState.READY)
+    with pytest.raises(InvalidError, match="zeroed ranges"):
+        encode(msgspec.structs.replace(bare, extents=(used,), zeroed=(used.span,)), 1)
+
+
 def test_widest_parity_fits_without_some_host_names() -> None:
     parity = Parity(data_legs=8, parity_legs=2, journal=JOURNAL_INDEXES[-1])
     nameless = msgspec.structs.replace(LEG, node=NodeId(""))

@@ -11,6 +11,7 @@ from tests.sim.cluster import APART, POLICY, TOGETHER, TUNING, SimCluster
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.cluster.records import FailureDomain, Role
 from vastskyd.model.units import GIB, MIB, align_up
+from vastskyd.node.cluster_node import Tuning
 from vastskyd.simulator import loop
 from vastskyd.simulator.cluster import Shape
 from vastskyd.simulator.world import PLAIN_HARDWARE, Hardware
@@ -43,6 +44,12 @@ def varied(seed: int, shape: Shape) -> tuple[Shape, Hardware]:
     rng = random.Random(f"{seed}:hardware")
     hardware = ROTATING if rng.random() < 1 / 3 else PLAIN_HARDWARE
     return (all_roles(2) if len(shape) == 3 and rng.random() < 0.5 else shape), hardware
+
+
+def varied_tuning(seed: int) -> Tuning:
+    """A third of the seeds zero free space, slowly enough to be still at it during the faults."""
+    zeroes = random.Random(f"{seed}:zeroing").random() < 1 / 3
+    return msgspec.structs.replace(TUNING, zeroing_bytes_s=MIB * zeroes)
 
 
 def varied_for_parity(seed: int) -> tuple[Shape, Hardware]:

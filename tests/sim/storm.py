@@ -10,7 +10,7 @@ from functools import partial
 
 from tests.sim.cluster import APART, TOGETHER, SimCluster, kept_apart, with_managers
 from tests.sim.invariants import Invariants
-from tests.sim.shapes import varied, varied_for_parity
+from tests.sim.shapes import varied, varied_for_parity, varied_tuning
 from tests.sim.survey import Watch
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -81,6 +81,7 @@ class Storm:
             copies_apart=self.copies_apart,
             encryption=random.Random(f"{seed}:encryption").choice(list(Encryption)),
             hardware=hardware,
+            tuning=varied_tuning(seed),
         )
         self.cluster.with_parity = self.with_parity
         self.world = self.cluster.world

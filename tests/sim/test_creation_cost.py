@@ -115,7 +115,7 @@ def test_16_tib_are_created_at_once_even_after_a_rebuild_of_the_database() -> No
     simulate(body, lambda: converged(1, 2, disk_bytes=9 * TIB, hardware=INSTANT, tuning=tuning))
 
 
-def test_progress_is_shown_without_commits_and_with_few_reports() -> None:
+def test_progress_is_shown_about_once_a_minute_without_commits() -> None:
     class Counter:
         commits = 0
 

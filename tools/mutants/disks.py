@@ -74,8 +74,8 @@ MUTANTS = (
         "an extent is ready after the first part of its wipe",
         _WIPING,
         (
-            "while self._running[extent].done_bytes < length_bytes:",
-            "while self._running[extent].done_bytes == 0:",
+            "for at in range(start, end, self.chunk_bytes):",
+            "for at in (start,):",
         ),
         f"{_WIPES}::test_a_long_extent_is_wiped_to_its_end",
     ),

@@ -17,6 +17,7 @@ from tools.mutants import (
     recovery,
     running,
     stores,
+    zeroing,
 )
 
 MUTANTS = (
@@ -24,6 +25,7 @@ MUTANTS = (
     *epochs.MUTANTS,
     *durability.MUTANTS,
     *disks.MUTANTS,
+    *zeroing.MUTANTS,
     *mending.MUTANTS,
     *callers.MUTANTS,
     *connections.MUTANTS,
