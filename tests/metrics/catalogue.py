@@ -11,7 +11,8 @@ BY_HOST = {
     "heads": (local_metrics.LOCAL_STATE, *local_metrics.VOLUME_IO, *gateway_metrics.METRICS),
     "storage hosts": (
         local_metrics.DISK, local_metrics.DISK_SIZE, local_metrics.DISK_FREE,
-        local_metrics.TEMPERATURE, local_metrics.WEAR, *local_metrics.DISK_IO,
+        local_metrics.DISK_ZEROED, local_metrics.TEMPERATURE, local_metrics.WEAR,
+        *local_metrics.DISK_IO,
     ),
     "the manager": (
         metrics_source.RECOVERY, *cluster_metrics.METRICS,

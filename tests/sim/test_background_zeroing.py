@@ -278,7 +278,7 @@ def test_zeroing_resumes_after_a_power_cut_and_records_only_durable_zeros(seed: 
     async def main() -> None:
         async with enrolled(seed) as host:
             host.media.zero_bytes_s, host.rate_bytes_s = MIB, GIB
-            await host.until(lambda: host.stored().description.zeroed)
+            await host.until(lambda: host.status.zeroed_bytes)
             await asyncio.sleep(host.world.rng("cut").uniform(0, 10))
             host.world.power_cut("store")
             ((start, end),) = host.stored().description.zeroed
