@@ -199,6 +199,18 @@ def test_disk_is_not_zeroed(case: str) -> None:
     loop.run(main())
 
 
+def test_first_report_of_a_new_disk_shows_zeroing() -> None:
+    async def main() -> None:
+        host = Host(1)
+        host.rate_bytes_s = GIB
+        info = ManagerDiskInfo(state=DiskState.ENROLLING)
+        host.wants(disk=msgspec.structs.replace(ONLINE, enrol=True, info=info))
+        await host.until(lambda: host.report.disks)
+        assert host.status.zeroing is ZeroingState.RUNNING
+
+    loop.run(main())
+
+
 def test_progress_is_not_recorded_over_the_metadata_of_a_new_owner() -> None:
     async def main() -> None:
         async with enrolled() as host:

@@ -71,7 +71,7 @@ MUTANTS = (
         "zeroing-any-disk",
         "a failing or draining disk is zeroed",
         _ZEROING,
-        (" if d.info.state is DiskState.ONLINE}", "}"),
+        (" if d.info.state in _HEALTHY}", "}"),
         _NOT_ZEROED,
     ),
     mutant(
@@ -92,7 +92,7 @@ MUTANTS = (
         "zeroing-beside-wipes",
         "zeroing competes with the wipe of an extent",
         _ZEROING,
-        ("self._online[work.disk] <= ready and not is_slow", "not is_slow"),
+        ("self._healthy[work.disk] <= ready and not is_slow", "not is_slow"),
         f"{_HOST}::test_zeroing_waits_for_a_foreground_wipe",
     ),
     mutant(

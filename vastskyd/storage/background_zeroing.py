@@ -37,6 +37,7 @@ RETRY_S = 60.0
 # mq-deadline holds idle requests back for up to 10 s (prio_aging_expire). A chunk that takes much
 # longer shows a slow disk.
 _EXCUSED_S = 15.0
+_HEALTHY = (DiskState.ENROLLING, DiskState.ONLINE)
 
 
 @dataclass
@@ -94,8 +95,8 @@ class BackgroundZeroing:
         self._changed = changed
         self._chunk_max_bytes = chunk_max_bytes
         self._desired = StorageDesiredState()
-        # The desired extents of each disk that the manager lists as online.
-        self._online: dict[DiskId, set[ExtentId]] = {}
+        # The desired extents of each disk that the manager lists as healthy.
+        self._healthy: dict[DiskId, set[ExtentId]] = {}
         self._work: dict[DiskId, _Work] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         # Held while a chunk is chosen and zeroed, and while progress is recorded.
@@ -105,10 +106,10 @@ class BackgroundZeroing:
         """Starts the missing tasks. Tasks end by themselves, after their chunk."""
         if desired is not self._desired:
             self._desired = desired
-            self._online = {d.id: set() for d in desired.disks if d.info.state is DiskState.ONLINE}
+            self._healthy = {d.id: set() for d in desired.disks if d.info.state in _HEALTHY}
             for spec in desired.extents:
-                if spec.disk in self._online:
-                    self._online[spec.disk].add(spec.id)
+                if spec.disk in self._healthy:
+                    self._healthy[spec.disk].add(spec.id)
         before, self._work = self._work, {}
         for disk, enrolled in self._enrolled.all().items():
             work = before.get(disk)
@@ -165,7 +166,7 @@ class BackgroundZeroing:
     def _is_enabled(self, work: _Work) -> bool:
         # Zeroing would either fill a sparse file or punch holes into a preallocated one
         # (do_req_filebacked in drivers/block/loop.c).
-        is_wanted = self.rate_bytes_s > 0 and work.disk in self._online
+        is_wanted = self.rate_bytes_s > 0 and work.disk in self._healthy
         return is_wanted and self._is_present(work) and not work.enrolled.block.file
 
     def _has_way(self, work: _Work) -> bool:
@@ -175,7 +176,7 @@ class BackgroundZeroing:
             return False
         ready = {e.id for e in enrolled.description.extents if e.state is ExtentRecordState.READY}
         is_slow = self._latency.slow_ms(enrolled.block.kernel_name) > 0
-        return self._online[work.disk] <= ready and not is_slow
+        return self._healthy[work.disk] <= ready and not is_slow
 
     async def _run(self, work: _Work) -> None:
         while self._is_enabled(work) and work.refresh().dirty:
