@@ -216,6 +216,7 @@ fi
 * Fri Dec 25 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
 - Add RAID 5 and RAID 6 across hosts, with online widening and conversion
 - Add S3 object stores, in the cluster or standalone
+- Zero free space in the background, so that volumes are created at once
 - Add a simulated cluster, and a check of each host's prerequisites
 - Fix data loss after an unclean stop and on iSCSI exports
 - Let thin pools grow while a host is down
