@@ -18,12 +18,13 @@ from tools.cluster.hosts import (
     DISKS,
     GENEROUS_TIMEOUTS,
     MANAGER,
+    MIB,
     PROGRAMS,
     SETTINGS_FILE,
     TIMEOUTS_FILE,
     Hosts,
 )
-from tools.lab.guest import CommandError, Guest, Result
+from tools.lab.guest import CommandError, Disk, Guest, Result
 from tools.lab.host import LabError
 from tools.lab.lab import Lab
 from tools.lab.progress import CLOCK, completes
@@ -504,10 +505,13 @@ def make_cluster(
     rebuild_delay_s: int = 30,
     racks: Mapping[str, str] | None = None,
     generous_timeouts: bool = False,
+    flush_ms: float = 0,
+    volatile: bool = False,
 ) -> Cluster:
-    """Brings the lab up and makes a cluster of it."""
+    """Brings the lab up and makes a cluster of it. `Disk` describes `flush_ms` and `volatile`."""
     hosts = Hosts(lab, heads, stores)
-    hosts.up(disk_mib, debs, SETTINGS.format(rebuild_delay_s=rebuild_delay_s), generous_timeouts)
+    disks = [Disk(name, disk_mib * MIB, flush_ms=flush_ms, volatile=volatile) for name in DISKS]
+    hosts.up(disks, debs, SETTINGS.format(rebuild_delay_s=rebuild_delay_s), generous_timeouts)
     cluster = Cluster(lab, hosts)
     # Release 0.2.0 has no such option, and is upgraded in one of the tests.
     transport = "" if TRANSPORT == "nbd" else f" --transport {TRANSPORT}"

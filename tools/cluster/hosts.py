@@ -59,10 +59,13 @@ class Hosts:
         self.stores = stores
         self.manager = heads[0]
 
-    def up(self, disk_mib: int, debs: Sequence[Path], settings: str, generous: bool) -> None:
-        """Starts all hosts, with the packages installed and vastskyd running."""
+    def up(
+        self, disks: Sequence[Disk], debs: Sequence[Path], settings: str, generous: bool
+    ) -> None:
+        """Starts all hosts, with the packages installed and vastskyd running. Each storage server
+        gets these disks."""
         plan: dict[str, list[Disk]] = {name: [] for name in self.heads}
-        plan |= {name: [Disk(disk, disk_mib * MIB) for disk in DISKS] for name in self.stores}
+        plan |= {name: list(disks) for name in self.stores}
         self.lab.up(plan, debs, lambda guest: self.prepare(guest, settings, generous))
 
     def prepare(self, guest: Guest, settings: str = "", generous: bool = True) -> None:
@@ -134,7 +137,9 @@ class Hosts:
         return [
             disk
             for disk in self.look(views.DiskList, "ListDisks").disks
-            if not disk.id and disk.node in self.stores and "nvme" in disk.path
+            if not disk.id
+            and disk.node in self.stores
+            and ("nvme" in disk.path or disk.serial.endswith(DISKS))
         ]
 
     def enrol(self, offered: list[views.DiskView]) -> None:

@@ -5,25 +5,38 @@ from __future__ import annotations
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from .emulator import PORTS, Plugged, bad_block_options, block_options, nvme_options
+from .cached_disk import CachedDisk
+from .emulator import PORTS, Plugged, bad_block_options, block_options, device_options
 from .host import LabError
 from .lines import Monitor
 
 MIB = 1 << 20
+VIRTIO_SERIAL_MAX = 20
 
 
 @dataclass(frozen=True)
 class Disk:
     """A data disk of a guest: its short name, its size, its serial (HOST-NAME if empty), and its
-    logical sectors."""
+    logical sectors.
+
+    With `flush_ms` or `volatile`, it is a virtio disk with a write cache. Each flush then takes
+    `flush_ms`, as does each write once the guest has disabled the cache. A `volatile` disk loses
+    its unflushed writes when its guest is killed or when it is unplugged.
+    """
 
     name: str
     size: int = 256 * MIB
     serial: str = ""
     sector_bytes: int = 512
+    flush_ms: float = 0
+    volatile: bool = False
+
+    @property
+    def has_cache(self) -> bool:
+        return self.volatile or self.flush_ms > 0
 
 
 class DiskBay(ABC):
@@ -36,6 +49,7 @@ class DiskBay(ABC):
         self._plugged: dict[str, int] = {}
         self._bad: set[str] = set()
         self._slow: set[str] = set()
+        self._caches: dict[str, CachedDisk] = {}
 
     @property
     @abstractmethod
@@ -72,10 +86,21 @@ class DiskBay(ABC):
         return list(self._disks)
 
     def _plug_of(self, name: str) -> Plugged:
-        sector_bytes = self._disks[name].sector_bytes
         return Plugged(
-            name, self.disk_file(name), self.serial(name), self._plugged[name], sector_bytes
+            name,
+            self.disk_file(name),
+            self.serial(name),
+            self._plugged[name],
+            self._disks[name].sector_bytes,
+            self._caches[name].path if name in self._caches else None,
         )
+
+    def disk_cache(self, name: str) -> CachedDisk:
+        """Returns the write cache of a plugged disk, for its `counts`, `drop_cache` and
+        `flush_ms`."""
+        if name not in self._caches:
+            raise LabError(f"{self.name}: no disk {name} with flush_ms or volatile is plugged in")
+        return self._caches[name]
 
     def disk_file(self, name: str) -> Path:
         """The file behind a disk, on this machine."""
@@ -95,12 +120,16 @@ class DiskBay(ABC):
             with path.open("wb") as handle:
                 os.truncate(handle.fileno(), disk.size)
         self._plugged[disk.name] = free[0]
+        if disk.has_cache:
+            cache = CachedDisk(path, path.with_suffix(".sock"), disk.flush_ms, disk.volatile)
+            self._caches[disk.name] = cache
+            cache.power_on()
 
     def insert_disk(self, name: str) -> None:
         """Put a known disk into its port."""
         plugged = self._plug_of(name)
         self.monitor.execute_with("blockdev-add", block_options(plugged))
-        self.monitor.execute_with("device_add", nvme_options(plugged))
+        self.monitor.execute_with("device_add", device_options(plugged))
 
     def plug_disk(self, disk: Disk | str) -> None:
         """Plug a disk in: a new one, or by its name one that was unplugged."""
@@ -115,6 +144,8 @@ class DiskBay(ABC):
         """Pull a disk out, whatever uses it."""
         if name in self._slow:
             self.slow_disk(name, 0)  # QEMU first does all that waits, at that rate
+        if name in self._caches:
+            self._caches.pop(name).cut_power()  # first, because QEMU flushes a disk that it closes
         seen = self.monitor.count("DEVICE_DELETED", device=f"disk-{name}")
         self.monitor.execute("device_del", id=f"disk-{name}")
         self.monitor.wait_event("DEVICE_DELETED", seen, timeout_s, device=f"disk-{name}")
@@ -167,7 +198,7 @@ class DiskBay(ABC):
         limits = {"bps": bytes_per_s, "iops": requests_per_s}
         others = dict.fromkeys(("bps_rd", "bps_wr", "iops_rd", "iops_wr"), 0)
         self.monitor.execute_with(
-            "block_set_io_throttle", {"id": f"disk-{name}", **limits, **others}
+            "block_set_io_throttle", {"id": self._device(name), **limits, **others}
         )
         self._slow.discard(name)
         if bytes_per_s:
@@ -181,14 +212,20 @@ class DiskBay(ABC):
             other.unplug_disk(name)
         other.disk_file(name).rename(self.disk_file(new_name))
         del other._disks[name]
-        self.plug_disk(Disk(new_name, disk.size, serial, disk.sector_bytes))
+        self.plug_disk(replace(disk, name=new_name, serial=serial))
+
+    def _device(self, name: str) -> str:
+        """Returns the QOM path of the device that has the disk's drive."""
+        path = f"/machine/peripheral/disk-{name}"
+        return f"{path}/virtio-backend" if self._disks[name].has_cache else path
 
     def _set_backend(self, name: str, node: str) -> None:
-        device = f"/machine/peripheral/disk-{name}"
-        self.monitor.execute("qom-set", path=device, property="drive", value=node)
+        self.monitor.execute("qom-set", path=self._device(name), property="drive", value=node)
 
     def disk_link(self, name: str) -> str:
         """A disk's link under /dev/disk/by-id in the guest."""
+        if self._disks[name].has_cache:
+            return f"/dev/disk/by-id/virtio-{self.serial(name)[:VIRTIO_SERIAL_MAX]}"
         return f"/dev/disk/by-id/nvme-QEMU_NVMe_Ctrl_{self.serial(name)}"
 
     def wait_disks(self, timeout_s: float = 30) -> None:

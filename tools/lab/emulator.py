@@ -64,13 +64,15 @@ class Nic:
 
 @dataclass(frozen=True)
 class Plugged:
-    """A disk in one of the guest's root ports."""
+    """A disk in one of the guest's root ports. One with a write cache is reached through the NBD
+    socket `cache`."""
 
     name: str
     file: Path
     serial: str
     port: int
     sector_bytes: int = 512
+    cache: Path | None = None
 
 
 @dataclass(frozen=True)
@@ -138,10 +140,14 @@ def kernel_arguments(image: Image, more: str = "") -> list[str]:
     return ["-kernel", str(image.kernel), "-initrd", str(image.initrd), "-append", options]
 
 
-def nvme_options(disk: Plugged) -> dict[str, object]:
-    """The device of a plugged disk."""
+def device_options(disk: Plugged) -> dict[str, object]:
+    """The device of a plugged disk.
+
+    QEMU's NVMe ignores the FUA bit (hw/nvme/ctrl.c, nvme_do_write), so a cache behind it would lose
+    forced writes. virtio-blk does not offer FUA, and the guest's kernel flushes instead.
+    """
     return {
-        "driver": "nvme",
+        "driver": "nvme" if disk.cache is None else "virtio-blk-pci",
         "id": f"disk-{disk.name}",
         "serial": disk.serial,
         "drive": f"file-{disk.name}",
@@ -153,6 +159,9 @@ def nvme_options(disk: Plugged) -> dict[str, object]:
 
 def block_options(disk: Plugged) -> dict[str, object]:
     """The file behind a plugged disk: what the guest wrote survives the emulator's death."""
+    if disk.cache is not None:
+        server = {"type": "unix", "path": str(disk.cache)}
+        return {"driver": "nbd", "node-name": f"file-{disk.name}", "server": server}
     return {
         "driver": "file",
         "node-name": f"file-{disk.name}",
@@ -234,7 +243,7 @@ def command_line(emulator: Emulator, machine: Machine) -> list[str]:
         arguments += ["-device", f"pcie-root-port,id=rp{port},{place}"]
     for disk in machine.disks:
         arguments += ["-blockdev", flat(block_options(disk))]
-        arguments += ["-device", flat(dict(nvme_options(disk)))]
+        arguments += ["-device", flat(device_options(disk))]
     if machine.incoming:
         arguments += ["-incoming", "defer", "-S"]
     return arguments

@@ -98,6 +98,8 @@ class Guest(DiskBay):
         """Start QEMU and connect to its monitor."""
         for name in ("qmp", "agent", "shell"):
             (self.folder / f"{name}.sock").unlink(missing_ok=True)
+        for cache in self._caches.values():
+            cache.power_on()
         disks = tuple(self._plug_of(name) for name in self._plugged) if not incoming else ()
         machine = replace(self.machine, incoming=incoming, disks=disks)
         argv = [*self.segments.prefix, *command_line(self._emulator, machine)]
@@ -135,12 +137,14 @@ class Guest(DiskBay):
                 return agent
 
     def kill(self) -> None:
-        """Cut the power: what the guest wrote to its disks is kept, all else is gone."""
+        """Cut the power: memory and the caches of volatile disks are lost."""
         process, self._process = self._process, None
         if process is not None:
             process.kill()
             process.wait()
             CLOCK.forget(process.pid)
+        for cache in self._caches.values():
+            cache.cut_power()
         for client in (self._agent, self._monitor):
             if client is not None:
                 client.close()
