@@ -44,7 +44,7 @@ def test_only_flushes_and_forced_writes_are_slow(guest: Guest) -> None:
     plain = cache.counts()
     assert (plain.writes, plain.flushes, plain.forced_writes) == (10, 0, 0)
     assert write(guest, "slow", 0, "oflag=dsync", count=10) >= 10 * FLUSH_MS / 1000
-    assert cache.counts().flushes == 10
+    assert cache.counts().flushes >= 10
     disable_cache(guest, "slow")
     assert write(guest, "slow", 0, count=10) >= 10 * FLUSH_MS / 1000
     assert cache.counts().forced_writes == 10

@@ -118,6 +118,16 @@ def test_flush_protects_nothing_until_it_completes(make_rig: MakeRig) -> None:
     assert rig.cut_power() == [0, 0, 0, 0]
 
 
+def test_flush_of_a_clean_cache_is_counted_but_free(make_rig: MakeRig) -> None:
+    rig = make_rig()
+    rig.run(write(0, 1), "flush")
+    rig.cut_power()
+    rig.disk.flush_ms = NEVER_MS
+    rig.disk.power_on()
+    rig.run("flush", "flush")
+    assert rig.disk.counts().flushes == 3
+
+
 def test_plain_requests_do_not_wait_for_a_forced_write(make_rig: MakeRig) -> None:
     rig = make_rig(flush_ms=NEVER_MS)
     rig.run(write(0, 1, "-f", "aio_write"), write(1, 2), f"read -P 2 {BLOCK} {BLOCK}")
@@ -140,7 +150,7 @@ def test_full_cache_writes_back_its_oldest_data(
     assert rig.cut_power() == [1, 0, 0, 0]
 
 
-def test_reset_drops_the_cache_while_the_client_stays_connected(make_rig: MakeRig) -> None:
+def test_reset_drops_unflushed_writes(make_rig: MakeRig) -> None:
     rig = make_rig()
     rig.run(write(0, 1), "flush", write(0, 2))
     rig.disk.drop_cache()

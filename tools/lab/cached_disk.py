@@ -47,8 +47,9 @@ class CachedDisk:
     """Serves `file` on a Unix socket.
 
     Flushes and forced writes take `flush_ms` each, one at a time, and make all earlier writes
-    durable. Other requests do not wait for them. Writes go to the file at once. A `volatile` disk
-    remembers what they replaced, and restores that when it loses its cache.
+    durable. Flushing a clean cache takes no time, and other requests do not wait for a flush.
+    Writes go to the file at once. A `volatile` disk remembers what they replaced, and restores that
+    when it loses its cache.
     """
 
     def __init__(self, file: Path, path: Path, flush_ms: float, volatile: bool) -> None:
@@ -61,6 +62,7 @@ class CachedDisk:
         # The number of each unflushed write, its offset, and the bytes that it replaced.
         self._undo: deque[tuple[int, int, bytes]] = deque()
         self._undo_bytes = 0
+        self._flushed_writes = 0
         self._off = threading.Event()
         self._sockets: list[socket.socket] = []
         self._thread: threading.Thread | None = None
@@ -126,7 +128,7 @@ class CachedDisk:
                 client.sendall(_REPLY.pack(_REPLY_MAGIC, error, cookie) + data)
 
         def flush(cookie: int, writes: int) -> None:
-            if not self._off.wait(self.flush_ms / 1000):
+            if not self._off.wait(self.flush_ms / 1000 if writes > self._flushed_writes else 0):
                 self._commit(writes)
                 reply(cookie)
 
@@ -176,6 +178,7 @@ class CachedDisk:
 
     def _commit(self, writes: int) -> None:
         with self._lock:
+            self._flushed_writes = writes
             while self._undo and self._undo[0][0] <= writes:
                 self._commit_oldest()
 
