@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tools.bench import control, data_path, parity, partners, rebuild, scale, shares, snapshots
+from tools.bench.comparison import Disks
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.lab.lab import Lab
 from vastskyd.model.api import views
@@ -61,6 +62,22 @@ def main() -> int:
     parser.add_argument("--data", action="store_true", help="two copies compared with one")
     parser.add_argument("--encryption", choices=["tls", "none"], default="none", help="with --data")
     parser.add_argument("--partners", action="store_true", help="each transport, and DRBD")
+    parser.add_argument(
+        "--disks",
+        type=Disks,
+        choices=list(Disks),
+        nargs="+",
+        default=list(Disks),
+        help="with --data or --partners: only these kinds of disk",
+    )
+    parser.add_argument(
+        "--extra",
+        action="append",
+        default=[],
+        metavar="OPTIONS",
+        help="with --data or --partners: also measure a volume with two copies and these options"
+        " of `volume create`, as in --extra='--transport iscsi'",
+    )
     parser.add_argument("--rebuild", action="store_true", help="rebuild rate after a disk loss")
     parser.add_argument("--parity", action="store_true", help="raid5, raid1 and md built by hand")
     parser.add_argument("--control", action="store_true", help="create, attach, detach, delete")
@@ -74,7 +91,8 @@ def main() -> int:
         scale.run(options.volumes, options.nodes)
         return 0
     if options.data:
-        data_path.run(options.deb, options.rounds, options.encryption)
+        bench = data_path.Bench(options.deb, options.rounds, options.encryption, options.extra)
+        bench.run(options.disks)
         return 0
     if options.rebuild:
         rebuild.run(options.deb)
@@ -92,7 +110,7 @@ def main() -> int:
         shares.run(options.deb, options.rounds)
         return 0
     if options.partners:
-        partners.run(options.deb, options.rounds, Path("build"))
+        partners.run(options.deb, options.rounds, Path("build"), options.disks, options.extra)
         return 0
     with Lab() as lab:
         cluster = make_cluster(lab, options.deb)

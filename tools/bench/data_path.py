@@ -1,90 +1,94 @@
-"""What a volume's I/O costs: against a volume with a single copy on the same hosts, in turn, and as
-requests at the disks of its legs, which other load does not change. `./run bench --data` runs it.
+"""Compares a volume of two copies with a volume of one on the same hosts. `./run bench --data` runs
+it.
 
-First the processors decide, because the hosts are emulated. Then each disk is held to a rate that
-they manage easily, so that the disks decide, as on servers. In the end one of the two copies is
-lost.
+On fast disks the emulated CPUs are the bottleneck. Throttled disks take that role, as on servers;
+they are also measured after one copy is lost. Disks with slow flushes show what durability costs.
 """
 
-import statistics
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
-from tools.bench.jobs import JOBS, Counts, counts, stop_daemons
+from tools.bench.comparison import (
+    DISK_BYTES_S,
+    DISK_REQUESTS_S,
+    FLUSH_MS,
+    WRITE_JOBS,
+    Disks,
+    compare,
+)
+from tools.bench.jobs import JOBS, Job, stop_daemons
 from tools.cluster.cluster import Cluster, make_cluster
-from tools.cluster.hosts import DISKS, MIB
+from tools.cluster.hosts import DISKS
 from tools.lab.lab import Lab
 
 HEAD = "head1"
 STORES = ("store1", "store2")
 SIZE_MIB = 320
 DISK_MIB = 512
-COPIES = {"two": 2, "one": 1}
-DISK_BYTES_S, DISK_REQUESTS_S = 4 * MIB, 40
+ONE = "one"
 
 
-def measure(cluster: Cluster, rounds: int, copies: int = 2) -> None:
-    """`copies`: as many of the volume of two are there."""
-    hosts = {name: cluster[name] for name in (HEAD, *STORES) if cluster[name].is_running}
-    stores = [hosts[name] for name in STORES if name in hosts]
-    for what, job in JOBS.items():
-        speeds: dict[str, list[float]] = {name: [] for name in COPIES}
-        spent, busy_ms, requests = Counts(), 0, 0
-        for _ in range(rounds):
-            for name in COPIES:
-                before, before_all = counts(stores), counts(hosts.values())
-                speed = job(cluster[HEAD], f"/dev/vastsky/{name}")
-                speeds[name].append(speed.iops)
-                if name == "two":
-                    spent += counts(stores).since(before)
-                    busy_ms += counts(hosts.values()).since(before_all).busy_ms
-                    requests += speed.requests
-        ratios = [two / one for two, one in zip(speeds["two"], speeds["one"], strict=True)]
-        each = ", ".join(f"{ratio:.2f}" for ratio in ratios)
-        print(
-            f"{what}: {statistics.median(ratios):.2f} relative to one copy ({each}),"
-            f" {statistics.median(speeds['two']):.0f}/s,"
-            f" {busy_ms / requests:.2f} ms CPU per request"
-        )
-        if "write" in what:
-            legs = requests * copies
-            print(
-                f"    per request, at each leg's disk: {spent.writes / legs:.2f} writes,"
-                f" {spent.kib / legs:.1f} KiB, {spent.flushes / legs:.2f} flushes",
-                flush=True,
-            )
+class Bench:
+    """`extra` has the options of further volumes with two copies."""
 
+    def __init__(
+        self, debs: Sequence[Path], rounds: int, encryption: str, extra: Sequence[str]
+    ) -> None:
+        self._debs, self._rounds, self._encryption = debs, rounds, encryption
+        self._disk_mib = DISK_MIB + SIZE_MIB * len(extra)
+        self._options = {ONE: "--copies 1", "two": "--copies 2"}
+        self._options |= {f"extra{n}": f"--copies 2 {how}" for n, how in enumerate(extra, 1)}
+        self._replicated = [name for name in self._options if name != ONE]
 
-def lose_a_copy(cluster: Cluster) -> tuple[str, str]:
-    """Cuts the power of the host that has only a copy of the volume with two, and returns the other
-    hosts."""
-    (kept,) = cluster.stores_of("one")
-    (lost,) = set(STORES) - {kept}
-    cluster[lost].kill()
-    cluster.healthy("two", "degraded")
-    return HEAD, kept
+    def run(self, disks: Collection[Disks]) -> None:
+        if Disks.FAST in disks or Disks.THROTTLED in disks:
+            with Lab() as lab:
+                cluster = self._start(lab)
+                if Disks.FAST in disks:
+                    self._compare(lab, Disks.FAST.heading)
+                if Disks.THROTTLED in disks:
+                    self._throttled(cluster)
+        if Disks.SLOW_FLUSH in disks:
+            with Lab() as lab:
+                self._start(lab, FLUSH_MS)
+                self._compare(lab, Disks.SLOW_FLUSH.heading, WRITE_JOBS)
 
-
-def run(debs: Sequence[Path], rounds: int, encryption: str) -> None:
-    with Lab() as lab:
+    def _start(self, lab: Lab, flush_ms: float = 0) -> Cluster:
         cluster = make_cluster(
-            lab, debs, heads=(HEAD,), stores=STORES, disk_mib=DISK_MIB, encryption=encryption
+            lab,
+            self._debs,
+            heads=(HEAD,),
+            stores=STORES,
+            disk_mib=self._disk_mib,
+            encryption=self._encryption,
+            flush_ms=flush_ms,
         )
-        for name, copies in COPIES.items():
-            cluster.ctl(f"volume create {name} {SIZE_MIB}M --copies {copies}", 120)
+        for name in (*self._replicated, ONE):
+            cluster.ctl(f"volume create {name} {SIZE_MIB}M {self._options[name]}", 120)
             cluster.ctl(f"volume attach {name} {HEAD}", 300)
         # On a busy machine a copy may have fallen behind at first. It would be filled meanwhile.
-        cluster.healthy("two", limit_s=300)
+        for name in self._replicated:
+            cluster.healthy(name, limit_s=300)
         stop_daemons(lab)
-        print("CPU-bound:")
-        measure(cluster, rounds)
+        return cluster
+
+    def _compare(self, lab: Lab, heading: str, jobs: Mapping[str, Job] = JOBS) -> None:
+        hosts = [lab[name] for name in (HEAD, *STORES) if lab[name].is_running]
+        devices = {how: f"/dev/vastsky/{name}" for name, how in self._options.items()}
+        compare(heading, hosts, devices, self._rounds, jobs)
+
+    def _throttled(self, cluster: Cluster) -> None:
+        lab = cluster.lab
         for store in STORES:
             for disk in DISKS:
                 lab[store].slow_disk(disk, DISK_BYTES_S, DISK_REQUESTS_S)
-        print(f"Disk-bound ({DISK_REQUESTS_S} IOPS and {DISK_BYTES_S // MIB} MiB/s per disk):")
-        measure(cluster, rounds)
+        self._compare(lab, Disks.THROTTLED.heading)
         lab.run("systemctl start vastskyd", 60)
-        for name in lose_a_copy(cluster):
+        (kept,) = cluster.stores_of(ONE)
+        (lost,) = set(STORES) - {kept}
+        lab[lost].kill()
+        for name in self._replicated:
+            cluster.healthy(name, "degraded")
+        for name in (HEAD, kept):
             lab[name].run("systemctl stop vastskyd", 60)
-        print("Disk-bound, degraded:")
-        measure(cluster, rounds, copies=1)
+        self._compare(lab, f"{Disks.THROTTLED.heading}, degraded")

@@ -90,6 +90,7 @@ class Counts(msgspec.Struct, frozen=True):
     packets: int = 0
     switches: int = 0
     busy_ms: int = 0
+    forced_writes: int = 0
 
     def __add__(self, other: "Counts") -> "Counts":
         pairs = zip(msgspec.structs.astuple(self), msgspec.structs.astuple(other), strict=True)
@@ -108,11 +109,15 @@ cat /proc/diskstats /proc/net/dev /proc/stat
 
 
 def counts(guests: Iterable[Guest]) -> Counts:
-    """Adds up the counters of the hosts: those of their NVMe disks, of their networks, and those of
+    """Adds up the counters of the hosts: those of their data disks, of their networks, and those of
     the scheduler."""
     total = Counts()
     for guest in guests:
         total += parse_counts(guest.run(COUNTERS).stdout)
+        for name in guest.cached_disks:
+            seen = guest.disk_cache(name).counts()
+            kib = seen.written_bytes // 1024
+            total += Counts(seen.writes, kib, seen.flushes, forced_writes=seen.forced_writes)
     return total
 
 

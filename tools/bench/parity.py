@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tools.bench.jobs import run_fio, stop_daemons
+from tools.bench.rounds import spread
 from tools.cluster.checks import require
 from tools.cluster.cluster import Cluster, make_cluster
 from tools.cluster.hosts import DISKS, MANAGER, STORES
@@ -60,14 +61,6 @@ BURST_MIB = 12
 
 def device_of(volume: str) -> str:
     return f"/dev/vastsky/{volume}"
-
-
-def spread(values: Sequence[float], decimals: int = 2) -> str:
-    """Returns the median and the range."""
-    median, low, high = (
-        f"{each:.{decimals}f}" for each in (statistics.median(values), min(values), max(values))
-    )
-    return f"{median} ({low} to {high})"
 
 
 def verdict(is_met: bool) -> str:

@@ -5,39 +5,43 @@ Volumes of two copies have one on their head and one on the other host, as DRBD 
 NVMe, and by NVMe with device-mapper's mirror target in place of md. Volumes of a single copy, one
 for each transport, are on the other host, as the disk that is served to the head.
 
-First the processors decide, because the hosts are emulated. Then the disks of DRBD and of the
-volumes with two copies are held to a rate that the hosts manage easily, so that the disks decide.
+On fast disks the emulated CPUs are the bottleneck. Throttled disks take that role, as on servers.
+Disks with slow flushes show what durability costs.
 """
 
-import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from itertools import product
 from pathlib import Path
 
-from tools.bench.data_path import DISK_BYTES_S, DISK_REQUESTS_S
-from tools.bench.jobs import JOBS, SMALL_FILES, Counts, Job, counts, stop_daemons
-from tools.cluster.cluster import eventually, unite
-from tools.cluster.hosts import MIB, Hosts
+from tools.bench.comparison import (
+    DISK_BYTES_S,
+    DISK_REQUESTS_S,
+    FLUSH_MS,
+    WRITE_JOBS,
+    Disks,
+    compare,
+)
+from tools.bench.jobs import JOBS, SMALL_FILES, stop_daemons
+from tools.cluster.cluster import enrol, eventually, unite
+from tools.cluster.hosts import Hosts
 from tools.lab.download import download
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
 from vastskyd.model.cluster.records import Transport
+from vastskyd.model.units import GIB, MIB
 
 HEAD, STORE = "head1", "store1"
 SIZE_MIB = 256
-# The volume of a single copy is placed on the host with more room.
+OWN_DISK_MIB = SIZE_MIB + 64
 OURS, SPARE, SERVED = "nvme0", "nvme1", "nvme2"
 SHORT_JOBS = {what: job for what, job in JOBS.items() if what != SMALL_FILES}
 """Those that end soon on slow disks."""
 TWICE = {
-    "two-nbd": ("two copies over NBD", "--transport nbd"),
-    "two-nvme": ("two copies over NVMe", "--transport nvme"),
-    "two-mirror": ("the same, layout mirror", "--transport nvme --layout mirror"),
+    "two-nbd": "--transport nbd",
+    "two-nvme": "--transport nvme",
+    "two-mirror": "--transport nvme --layout mirror",
 }
-"""The volumes with two copies: what the figures call each, and how it is made."""
-PLAN = {
-    HEAD: [Disk(OURS, 1024 * MIB), Disk(SPARE, SIZE_MIB * MIB)],
-    STORE: [Disk(OURS, 2048 * MIB), Disk(SPARE, SIZE_MIB * MIB), Disk(SERVED, SIZE_MIB * MIB)],
-}
+"""The options of the volumes with two copies, by name."""
 
 _RESOURCE_FILE = "/run/bench.res"
 _DRBDADM = f"drbdadm -c {_RESOURCE_FILE}"
@@ -69,17 +73,13 @@ def _real(guest: Guest, disk: str) -> str:
     return guest.run(f"readlink -f {guest.disk_link(disk)}").stdout.strip()
 
 
-def volumes(lab: Lab) -> dict[str, str]:
-    hosts = Hosts(lab, heads=(HEAD,), stores=(STORE,))
-    unite(hosts, OURS)
-    head = lab[HEAD]
-    options = {name: f"--copies 2 {how}" for name, (_, how) in TWICE.items()}
-    options |= {str(each): f"--copies 1 --transport {each}" for each in Transport}
-    for name, how in options.items():
-        head.run(f"vastskyctl volume create {name} {SIZE_MIB}M {how}", 120)
-    for name in options:
-        head.run(f"vastskyctl volume attach {name} {HEAD}", 120)
-    return {name: f"/dev/vastsky/{name}" for name in options}
+def create(head: Guest, name: str, options: str) -> None:
+    head.run(f"vastskyctl volume create {name} {SIZE_MIB}M {options}", 120)
+
+
+def attach(head: Guest, name: str) -> str:
+    head.run(f"vastskyctl volume attach {name} {HEAD}", 120)
+    return f"/dev/vastsky/{name}"
 
 
 def drbd(lab: Lab, deb: Path) -> str:
@@ -122,61 +122,69 @@ def _new_disk(head: Guest, before: set[str]) -> str:
     return device
 
 
-def compare(lab: Lab, devices: dict[str, str], rounds: int, jobs: Mapping[str, Job] = JOBS) -> None:
-    """Runs each job on all devices in turn, and prints the speed of each by that of the first one,
-    and what both hosts spend on a request."""
-    guests, first = [lab[HEAD], lab[STORE]], next(iter(devices))
-    for what, job in jobs.items():
-        speeds: dict[str, list[float]] = {name: [] for name in devices}
-        spent = dict.fromkeys(devices, Counts())
-        done = dict.fromkeys(devices, 0)
-        for _ in range(rounds):
-            for name, path in devices.items():
-                before = counts(guests)
-                speed = job(lab[HEAD], path)
-                spent[name] += counts(guests).since(before)
-                speeds[name].append(speed.iops)
-                done[name] += speed.requests
-        print(what)
-        for name in devices:
-            ratios = [one / two for one, two in zip(speeds[name], speeds[first], strict=True)]
-            speed = f"{statistics.median(speeds[name]):6.0f}/s"
-            ratio = f"{statistics.median(ratios):.2f} of {first}"
-            each = _each(spent[name], done[name])
-            print(f"    {name:24} {speed}, {ratio}; per request: {each}", flush=True)
+def run_without_cache(
+    lab: Lab, drbd_utils: Path, twice: Mapping[str, str], rounds: int, disks: Collection[Disks]
+) -> None:
+    hosts = [lab[HEAD], lab[STORE]]
+    for name, how in twice.items():
+        create(lab[HEAD], name, f"--copies 2 {how}")
+    for each in Transport:
+        create(lab[HEAD], each, f"--copies 1 --transport {each}")
+    copies = {how: attach(lab[HEAD], name) for name, how in twice.items()}
+    one = {f"one copy over {each.label}": attach(lab[HEAD], each) for each in Transport}
+    stop_daemons(lab)
+    copies = {"DRBD": drbd(lab, drbd_utils)} | copies
+    if Disks.FAST in disks:
+        compare(Disks.FAST.heading, hosts, copies, rounds)
+        one["a raw disk over NVMe"] = nvme_tcp(lab)
+        compare(f"{Disks.FAST.heading}, one remote copy", hosts, one, rounds)
+    if Disks.THROTTLED in disks:
+        for host, disk in product(hosts, (OURS, SPARE)):
+            host.slow_disk(disk, DISK_BYTES_S, DISK_REQUESTS_S)
+        compare(Disks.THROTTLED.heading, hosts, copies, rounds, SHORT_JOBS)
 
 
-def _each(spent: Counts, requests: int) -> str:
-    counted = {
-        "ms CPU": spent.busy_ms,
-        "packets": spent.packets,
-        "context switches": spent.switches,
-        "writes": spent.writes,
-        "flushes": spent.flushes,
-    }
-    return ", ".join(f"{number / max(1, requests):.2f} {what}" for what, number in counted.items())
+def run_with_slow_flushes(
+    lab: Lab, drbd_utils: Path, twice: Mapping[str, str], rounds: int
+) -> None:
+    """Each volume has its own disks, because vastskyd disables a disk's cache for some volumes.
+    They are enrolled one pair at a time, and only the newest has space."""
+    hosts = [lab[HEAD], lab[STORE]]
+    for number, (name, how) in enumerate(twice.items()):
+        if number:
+            for host in hosts:
+                enrol(host, name)
+        create(lab[HEAD], name, f"--copies 2 {how}")
+    copies = {how: attach(lab[HEAD], name) for name, how in twice.items()}
+    stop_daemons(lab)
+    copies = {"DRBD": drbd(lab, drbd_utils)} | copies
+    compare(Disks.SLOW_FLUSH.heading, hosts, copies, rounds, WRITE_JOBS)
 
 
-def slow_disks(lab: Lab, bytes_s: int, requests_s: int) -> None:
-    """Holds the disks back of which a copy is on each host; 0: no longer."""
-    for name in (HEAD, STORE):
-        for disk in (OURS, SPARE):
-            lab[name].slow_disk(disk, bytes_s, requests_s)
+def start(lab: Lab, debs: Sequence[Path], plan: Mapping[str, Sequence[Disk]]) -> None:
+    """Starts a cluster in which the first disk of each host is enrolled."""
+    hosts = Hosts(lab, heads=(HEAD,), stores=(STORE,))
+    lab.up(plan, debs=debs, prepare=hosts.put_programs)
+    unite(hosts, plan[HEAD][0].name)
 
 
-def run(debs: Sequence[Path], rounds: int, build: Path) -> None:
+def run(
+    debs: Sequence[Path], rounds: int, build: Path, disks: Collection[Disks], extra: Sequence[str]
+) -> None:
+    """`extra` has the options of further volumes with two copies."""
     drbd_utils = download("drbd-utils", build)
-    with Lab() as lab:
-        hosts = Hosts(lab)
-        lab.up(PLAN, debs=debs, prepare=hosts.put_programs)
-        made = volumes(lab)
-        stop_daemons(lab)
-        two = {label: made[name] for name, (label, _) in TWICE.items()}
-        copies = {"DRBD": drbd(lab, drbd_utils)} | two
-        compare(lab, copies, rounds)
-        slow_disks(lab, DISK_BYTES_S, DISK_REQUESTS_S)
-        print(f"Disk-bound ({DISK_REQUESTS_S} IOPS and {DISK_BYTES_S // MIB} MiB/s per disk):")
-        compare(lab, copies, rounds, SHORT_JOBS)
-        slow_disks(lab, 0, 0)
-        one = {f"one copy over {each.label}": made[each] for each in Transport}
-        compare(lab, one | {"a raw disk over NVMe": nvme_tcp(lab)}, rounds)
+    twice = TWICE | {f"extra{number}": how for number, how in enumerate(extra, 1)}
+    if Disks.FAST in disks or Disks.THROTTLED in disks:
+        spare, served = Disk(SPARE, SIZE_MIB * MIB), Disk(SERVED, SIZE_MIB * MIB)
+        ours = (len(twice) + 1) * SIZE_MIB * MIB
+        # The volumes with a single copy are placed on the host with more space.
+        plan = {HEAD: [Disk(OURS, ours), spare], STORE: [Disk(OURS, ours + GIB), spare, served]}
+        with Lab() as lab:
+            start(lab, debs, plan)
+            run_without_cache(lab, drbd_utils, twice, rounds, disks)
+    if Disks.SLOW_FLUSH in disks:
+        slow = [Disk(name, OWN_DISK_MIB * MIB, flush_ms=FLUSH_MS) for name in twice]
+        slow.append(Disk(SPARE, SIZE_MIB * MIB, flush_ms=FLUSH_MS))
+        with Lab() as lab:
+            start(lab, debs, {HEAD: slow, STORE: slow})
+            run_with_slow_flushes(lab, drbd_utils, twice, rounds)

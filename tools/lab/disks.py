@@ -81,6 +81,11 @@ class DiskBay(ABC):
         return sorted(self._bad)
 
     @property
+    def cached_disks(self) -> list[str]:
+        """The plugged disks that have a `disk_cache`."""
+        return list(self._caches)
+
+    @property
     def known_disks(self) -> list[str]:
         """All disks the guest ever had, plugged in or not."""
         return list(self._disks)

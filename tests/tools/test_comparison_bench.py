@@ -1,0 +1,33 @@
+"""The data path benchmarks interleave and summarize their rounds correctly."""
+
+from functools import partial
+from itertools import count
+
+from tools.bench.comparison import Run, job_lines, summary_lines
+from tools.bench.jobs import Counts, Speed
+from tools.bench.rounds import interleave
+
+
+def runs(*iops: float) -> list[Run]:
+    return [(Speed(each, 10), Counts(writes=20, forced_writes=5)) for each in iops]
+
+
+def test_rounds_are_interleaved_in_rotating_order():
+    turn = partial(next, count())
+    assert interleave({"a": turn, "b": turn}, 3) == {"a": [0, 3, 4], "b": [1, 2, 5]}
+
+
+def test_ratios_are_taken_within_each_round():
+    lines = job_lines({"DRBD": runs(100, 200, 400), "ours": runs(200, 100, 400)})
+    assert lines[2] == "ours: 200 (100 to 400)/s, 1.00 (0.50 to 2.00) of DRBD"
+    assert "2.00 writes, 0.50 forced" in lines[3]
+
+
+def test_summary_has_the_geometric_mean_and_the_worst_job():
+    jobs = [
+        {"DRBD": runs(10, 10, 10), "ours": runs(40, 40, 10)},
+        {"DRBD": runs(100, 100, 100), "ours": runs(25, 100, 25)},
+    ]
+    assert summary_lines(jobs) == [
+        "ours: geometric mean 1.00 (0.50 to 2.00) of DRBD, lowest job 0.25"
+    ]

@@ -1,0 +1,103 @@
+"""Compares block devices of one head, in interleaved rounds of the same jobs."""
+
+import statistics
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from functools import partial
+
+from tools.bench.jobs import JOBS, SMALL_FILES, Counts, Job, Speed, counts
+from tools.bench.rounds import interleave, ratios, spread
+from tools.lab.disks import MIB
+from tools.lab.guest import Guest
+
+DISK_BYTES_S, DISK_REQUESTS_S = 4 * MIB, 40
+# About one seek and rotation of a hard disk, and well above the emulated CPU's time per request.
+FLUSH_MS = 10
+
+WRITE_JOBS = {what: job for what, job in JOBS.items() if "write" in what or what == SMALL_FILES}
+
+
+class Disks(StrEnum):
+    FAST = "fast"
+    THROTTLED = "throttled"
+    SLOW_FLUSH = "slow-flush"
+
+    @property
+    def heading(self) -> str:
+        return {
+            Disks.FAST: "CPU-bound",
+            Disks.THROTTLED: f"{DISK_REQUESTS_S} IOPS and {DISK_BYTES_S // MIB} MiB/s per disk",
+            Disks.SLOW_FLUSH: f"{FLUSH_MS} ms per flush or forced write",
+        }[self]
+
+
+Run = tuple[Speed, Counts]
+
+
+def compare(
+    heading: str,
+    hosts: Sequence[Guest],
+    devices: Mapping[str, str],
+    rounds: int,
+    jobs: Mapping[str, Job] = JOBS,
+) -> None:
+    """Prints the speed of each device relative to the first one, and what all `hosts` spend on a
+    request. The first host is the head."""
+
+    def measure(job: Job, device: str) -> Run:
+        before = counts(hosts)
+        return job(hosts[0], device), counts(hosts).since(before)
+
+    print(f"== {heading}; median (range) of {rounds} rounds", flush=True)
+    results = {}
+    for what, job in jobs.items():
+        contenders = {name: partial(measure, job, device) for name, device in devices.items()}
+        results[what] = interleave(contenders, rounds)
+        print(what, *job_lines(results[what]), sep="\n    ", flush=True)
+    writes = [runs for what, runs in results.items() if what in WRITE_JOBS]
+    print(f"all {len(writes)} jobs that write", *summary_lines(writes), sep="\n    ", flush=True)
+
+
+def job_lines(runs: Mapping[str, Sequence[Run]]) -> list[str]:
+    lines, first = [], next(iter(runs))
+    for name, its in runs.items():
+        line = f"{name}: {spread(_speeds(its), 0)}/s"
+        if name != first:
+            line += f", {spread(_relative(runs, name))} of {first}"
+        lines += [line, f"    per request: {_cost(its)}"]
+    return lines
+
+
+def summary_lines(jobs: Sequence[Mapping[str, Sequence[Run]]]) -> list[str]:
+    """Returns each device's geometric mean over the jobs, by round, and its lowest median."""
+    lines = []
+    first, *others = jobs[0]
+    for name in others:
+        by_job = [_relative(runs, name) for runs in jobs]
+        means = [statistics.geometric_mean(each) for each in zip(*by_job, strict=True)]
+        lowest = min(map(statistics.median, by_job))
+        lines.append(f"{name}: geometric mean {spread(means)} of {first}, lowest job {lowest:.2f}")
+    return lines
+
+
+def _speeds(runs: Sequence[Run]) -> list[float]:
+    return [speed.iops for speed, _ in runs]
+
+
+def _relative(runs: Mapping[str, Sequence[Run]], name: str) -> list[float]:
+    return ratios(_speeds(runs[name]), _speeds(next(iter(runs.values()))))
+
+
+def _cost(runs: Sequence[Run]) -> str:
+    spent = sum((each for _, each in runs), Counts())
+    requests = max(1, sum(speed.requests for speed, _ in runs))
+    counted = {
+        "ms CPU": spent.busy_ms,
+        "packets": spent.packets,
+        "context switches": spent.switches,
+        "writes": spent.writes,
+        "forced": spent.forced_writes,
+        "KiB": spent.kib,
+        "flushes": spent.flushes,
+    }
+    return ", ".join(f"{number / requests:.2f} {what}" for what, number in counted.items())
