@@ -53,6 +53,12 @@ class Emulator:
     environment: dict[str, str]
     version: str
 
+    @property
+    def storage_daemon(self) -> tuple[str, ...]:
+        """The command of the same release's qemu-storage-daemon."""
+        *prefix, image_tool = self.image_tool
+        return (*prefix, str(Path(image_tool).with_name("qemu-storage-daemon")))
+
 
 @dataclass(frozen=True)
 class Nic:
