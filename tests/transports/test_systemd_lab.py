@@ -13,8 +13,9 @@ import msgspec
 import pytest
 
 from tests.contract.exports_world import SystemdWorld, systemd_world
-from tests.contract.test_exports import EXTENT1, HEAD1, HEAD2, export
+from tests.contract.test_exports import EXTENT1, EXTENT2, HEAD1, HEAD2, export
 from tests.transports.nbd_client import NbdClient, RefusedError
+from tests.transports.thread_activity import serving_thread
 from vastskyd.kernel.subprocesses import run
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.errors import DeviceError
@@ -163,3 +164,14 @@ async def test_tls_with_certificates_that_only_root_may_read(world: SystemdWorld
         else:
             with pytest.raises(RefusedError):
                 await connecting
+
+
+async def test_extents_of_one_disk_share_a_thread_in_the_sandbox(world: SystemdWorld) -> None:
+    server, exports = world.server(HEAD1), (export(), export(extent=EXTENT2))
+    await world.exports.ensure_server(server)
+    for each, device in zip(exports, world.devices(), strict=True):
+        await world.exports.add(each, device)
+    await world.exports.end_paths(HEAD1, EXTENT1, exports[0].epoch)
+    pid = int((await run(("systemctl", "show", "-P", "MainPID", UNIT), 10)).output)
+    (thread,) = {serving_thread(pid, server.port, each.name) for each in exports}
+    assert thread != pid

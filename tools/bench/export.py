@@ -36,6 +36,7 @@ from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.units import KIB, MIB
 from vastskyd.ports.transport import Export, ExportServer
+from vastskyd.transports.nbd.io_threads import HOST_MAX
 from vastskyd.transports.nbd.queue_limits import REQUEST_KIB, REQUESTS
 from vastskyd.transports.nbd.target import QemuExports
 
@@ -103,13 +104,13 @@ def issue_certificates(directory: Path) -> Path:
 
 @contextmanager
 def export_server(
-    program: tuple[str, ...], devices: Sequence[str], encryption: Encryption
+    program: tuple[str, ...], threads_max: int, devices: Sequence[str], encryption: Encryption
 ) -> Iterator[Server]:
     with tempfile.TemporaryDirectory(prefix="vastsky") as name, asyncio.Runner() as runner:
         run = Path(name)
         certificates = issue_certificates(run / "vastsky" / "tls")
         systemd = ChildSystemd(run, program)
-        target = QemuExports(run / "vastsky", run / "credentials", systemd)
+        target = QemuExports(run / "vastsky", run / "credentials", systemd, threads_max)
         server = ExportServer(HEAD, free_port(), ("127.0.0.1",), encryption)
         used = certificates if encryption is Encryption.TLS else None
         try:
@@ -162,7 +163,11 @@ def contenders(
     program: tuple[str, ...], devices: Sequence[str], clients: Executor
 ) -> Iterator[dict[str, Contender]]:
     found: dict[str, Contender] = {"raw device": partial(measure_raw, devices)}
-    servers = {"export server": partial(export_server, program), "nbdkit": nbdkit}
+    servers = {
+        "export server": partial(export_server, program, HOST_MAX),
+        "export server, 1 thread": partial(export_server, program, 0),
+        "nbdkit": nbdkit,
+    }
     with ExitStack() as stack:
         for encryption, suffix in ((Encryption.NONE, ""), (Encryption.TLS, ", TLS")):
             for name, start in servers.items():

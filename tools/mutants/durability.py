@@ -83,6 +83,13 @@ MUTANTS = (
         ),
         "tests/transports/test_end_paths.py",
     ),
+    mutant(
+        "threads-in-old-qemu",
+        "QEMU 7.2 gets I/O threads, and aborts when a connection is closed",
+        "vastskyd/transports/nbd/io_threads.py",
+        ("            return major >= _FIRST_SAFE_MAJOR\n", "            return True\n"),
+        "tests/transports/test_io_threads.py",
+    ),
     # --- order -----------------------------------------------------------------------------
     mutant(
         "order-late-writes-come-last",

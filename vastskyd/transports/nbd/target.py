@@ -23,7 +23,7 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import ExtentId, NodeId, node_id
 from vastskyd.ports.transport import Export, ExportServer, Runner
-from vastskyd.transports.nbd import qmp_commands
+from vastskyd.transports.nbd import io_threads, qmp_commands
 from vastskyd.transports.nbd.process_exit import ExitWatcher
 from vastskyd.transports.nbd.qmp import Qmp, QmpError, connect, listening, listens
 
@@ -50,10 +50,18 @@ class QemuExports:
 
     `runtime_dir` is /run/vastsky, where each server has a directory as long as its unit runs.
     `credentials_dir` is /run/credentials, where systemd gives each unit a copy of this host's
-    ca-cert.pem, server-cert.pem, server-key.pem and dh-params.pem.
+    ca-cert.pem, server-cert.pem, server-key.pem and dh-params.pem. `threads_max` limits
+    the I/O threads of all servers together.
     """
 
-    def __init__(self, runtime_dir: Path, credentials_dir: Path, run: Runner) -> None:
+    def __init__(
+        self,
+        runtime_dir: Path,
+        credentials_dir: Path,
+        run: Runner,
+        threads_max: int = io_threads.HOST_MAX,
+    ) -> None:
+        self._threads_max = threads_max
         self._directories = runtime_dir / "export"
         self._credentials_dir = credentials_dir
         self._run = run
@@ -196,12 +204,30 @@ class QemuExports:
                         hint="remove that export first",
                     )
             try:
+                await self._ensure_thread(export.head, device)
                 async with self._server(export.head) as qmp:
                     await _delete_node(qmp, export.extent)  # left by an interrupted add
                     await _open(qmp, qmp_commands.add_node(export, device, _aio(device)))
-                    await _execute(qmp, qmp_commands.add_export(export))
+                    await _add_export(qmp, export, device)
             except NotFoundError as error:
                 raise DeviceError(f"no export server runs for {export.head}") from error
+
+    async def _ensure_thread(self, head: NodeId, device: str) -> None:
+        """Creates the I/O thread for the device's disk, if the server and the limits allow it."""
+        wanted = io_threads.thread_id(device)
+        async with self._server(head) as qmp:
+            is_safe = io_threads.are_safe(await qmp.execute("query-version", QMP_TIMEOUT_S))
+            existing = await _threads(qmp)
+        if not is_safe or wanted in existing or len(existing) >= io_threads.SERVER_MAX:
+            return
+        total = 0
+        for other in self._running():
+            with contextlib.suppress(NotFoundError):
+                async with self._server(other) as qmp:
+                    total += len(await _threads(qmp))
+        if total < self._threads_max:
+            async with self._server(head) as qmp:
+                await _execute(qmp, io_threads.add_thread(wanted))
 
     async def remove(self, head: NodeId, extent: ExtentId) -> None:
         """Removes the export. A server that does not answer is stopped with all of its exports,
@@ -233,7 +259,7 @@ class QemuExports:
                 await _cut(qmp, head, extent, END_PATHS_S)
             except DeviceError as error:
                 raise BusyError(error.message, hint=error.hint) from error
-            await _execute(qmp, qmp_commands.add_export(export))
+            await _add_export(qmp, export, await _device_of(qmp, extent))
 
     async def ended(self) -> NodeId:
         return await self._deaths.next()
@@ -261,6 +287,27 @@ class QemuExports:
 async def _execute(qmp: Qmp, command: qmp_commands.Command) -> None:
     name, arguments = command
     await qmp.execute(name, QMP_TIMEOUT_S, **arguments)
+
+
+async def _threads(qmp: Qmp) -> list[str]:
+    return io_threads.read_threads(await qmp.execute("qom-list", QMP_TIMEOUT_S, path="/objects"))
+
+
+async def _add_export(qmp: Qmp, export: Export, device: str) -> None:
+    """The thread is named each time, because a node returns to the main thread when its export is
+    removed (block.c, bdrv_root_unref_child)."""
+    command = qmp_commands.add_export(export)
+    wanted = io_threads.thread_id(device)
+    await _execute(qmp, io_threads.in_thread(command, wanted, await _threads(qmp)))
+
+
+async def _device_of(qmp: Qmp, extent: ExtentId) -> str:
+    """Returns the device that the server has open for the extent; empty if there is none."""
+    node = qmp_commands.node_name(extent)
+    for item in await qmp.execute("query-named-block-nodes", QMP_TIMEOUT_S, flat=True):
+        if isinstance(item, dict) and item.get("node-name") == node:
+            return str(item.get("file"))
+    return ""
 
 
 async def _open(qmp: Qmp, command: qmp_commands.Command) -> None:
@@ -322,8 +369,7 @@ async def _delete_node(qmp: Qmp, extent: ExtentId) -> None:
         await qmp.execute("blockdev-del", QMP_TIMEOUT_S, node_name=node)
     except QmpError:
         # QEMU has one error class for "no such node" and for "in use": look which it was.
-        answer = await qmp.execute("query-named-block-nodes", QMP_TIMEOUT_S, flat=True)
-        if any(isinstance(item, dict) and item.get("node-name") == node for item in answer):
+        if await _device_of(qmp, extent):
             raise
 
 

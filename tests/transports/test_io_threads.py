@@ -1,0 +1,175 @@
+"""Tests the export server's threads with this machine's QEMU, and with Debian 13's."""
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from tests.contract.exports_world import QemuWorld, qemu_world
+from tests.transports.authority import Authority
+from tests.transports.nbd_client import NbdClient, RefusedError
+from tests.transports.thread_activity import serving_thread
+from tests.waiting import until
+from tools.lab.emulator import ensure_emulator
+from vastskyd.kernel import sysfs
+from vastskyd.kernel.subprocesses import run
+from vastskyd.model.cluster.records import Encryption
+from vastskyd.model.device_names import export_unit
+from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.ports.transport import Export
+from vastskyd.transports.nbd import io_threads
+from vastskyd.transports.nbd.target import QemuExports
+
+HEAD, OTHER_HEAD = NodeId("head1"), NodeId("head2")
+FIRST, SECOND = (Export(HEAD, ExtentId(digit * 16), 3, digit) for digit in "12")
+MAIN = 0
+
+
+@pytest.fixture(params=["installed", pytest.param("debian-13", marks=pytest.mark.lab)])
+def qemu(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    if request.param == "debian-13":
+        monkeypatch.setenv("VASTSKY_QSD", " ".join(ensure_emulator().storage_daemon))
+
+
+@pytest.fixture
+async def world(qemu: None) -> AsyncIterator[QemuWorld]:
+    async with qemu_world() as found:
+        yield found
+
+
+async def has_threads() -> bool:
+    program = os.environ.get("VASTSKY_QSD", "qemu-storage-daemon").split()
+    said = (await run((*program, "--version"), 30)).output
+    return int(said.split()[2].split(".")[0]) >= 10
+
+
+async def add(world: QemuWorld, export: Export, disk: int) -> None:
+    await world.exports.ensure_server(world.server(export.head))
+    await world.exports.add(export, world.devices()[disk])
+
+
+def thread_of(world: QemuWorld, export: Export) -> int:
+    """Returns the id of the thread that serves the export, or MAIN."""
+    pid = world.systemd.processes[export_unit(export.head)].pid
+    thread = serving_thread(pid, world.server(export.head).port, export.name)
+    return MAIN if thread == pid else thread
+
+
+def limit_host(world: QemuWorld, threads: int) -> None:
+    folder = world.systemd.run_directory
+    world.exports = QemuExports(folder / "vastsky", folder / "credentials", world.systemd, threads)
+
+
+async def test_each_disk_keeps_its_own_thread(world: QemuWorld) -> None:
+    """QEMU 7.2 must get none: it would abort when the first connection is closed."""
+    await add(world, FIRST, 0)
+    await add(world, SECOND, 1)
+    threads = [thread_of(world, FIRST), thread_of(world, SECOND)]
+    assert len({MAIN, *threads}) == (3 if await has_threads() else 1)
+    await world.restarted().end_paths(HEAD, FIRST.extent, FIRST.epoch)
+    await world.exports.remove(HEAD, SECOND.extent)
+    await add(world, SECOND, 1)
+    assert [thread_of(world, FIRST), thread_of(world, SECOND)] == threads
+
+
+async def test_server_of_an_older_release_gets_threads_without_a_restart(world: QemuWorld) -> None:
+    limit_host(world, 0)
+    await add(world, FIRST, 0)
+    with contextlib.closing(NbdClient(world.server(HEAD).port, FIRST.name)) as old:
+        world.restarted()
+        await add(world, SECOND, 1)
+        assert thread_of(world, FIRST) == MAIN
+        assert (thread_of(world, SECOND) != MAIN) == await has_threads()
+        old.write(0, b"y" * 512)
+        await world.exports.remove(HEAD, FIRST.extent)
+        with pytest.raises(RefusedError):
+            old.write(0, b"y" * 512)
+
+
+async def test_disks_beyond_a_servers_limit_share_threads(
+    world: QemuWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(io_threads, "SERVER_MAX", 1)
+    await add(world, FIRST, 0)
+    await add(world, SECOND, 1)
+    assert thread_of(world, FIRST) == thread_of(world, SECOND)
+
+
+async def test_server_beyond_the_hosts_limit_uses_its_main_thread(world: QemuWorld) -> None:
+    limit_host(world, 1)
+    other = msgspec.structs.replace(SECOND, head=OTHER_HEAD)
+    await add(world, FIRST, 0)
+    await add(world, other, 1)
+    assert (thread_of(world, FIRST) != MAIN) == await has_threads()
+    assert thread_of(world, other) == MAIN
+
+
+class Writer:
+    """Writes increasing numbers to one block until it is cut off."""
+
+    def __init__(self, client: NbdClient, block: int) -> None:
+        self.block, self.acknowledged = block, 0
+        self.task = asyncio.create_task(asyncio.to_thread(self._write, client))
+
+    def _write(self, client: NbdClient) -> None:
+        with contextlib.closing(client), contextlib.suppress(RefusedError):
+            while True:
+                client.write(self.block * 4096, (self.acknowledged + 1).to_bytes(4096, "big"))
+                self.acknowledged += 1
+
+    def stored(self, device: str) -> int:
+        with open(device, "rb") as disk:
+            os.posix_fadvise(disk.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            return int.from_bytes(os.pread(disk.fileno(), 4096, self.block * 4096), "big")
+
+
+@pytest.mark.parametrize("encryption", Encryption)
+async def test_draining_and_fencing_under_load(world: QemuWorld, encryption: Encryption) -> None:
+    authority = Authority(world.systemd.run_directory / "vastsky" / "tls")
+    authority.issue("store1", "server")
+    context = authority.context(HEAD) if encryption is Encryption.TLS else None
+    server = msgspec.structs.replace(world.server(HEAD), encryption=encryption)
+    device, other_device = world.devices()
+    await world.exports.ensure_server(server)
+    await world.exports.add(SECOND, other_device)
+    bystander = Writer(NbdClient(server.port, SECOND.name, context), 0)
+    for number in range(10):
+        await world.exports.add(FIRST, device)
+        writers = [Writer(NbdClient(server.port, FIRST.name, context), n) for n in range(3)]
+        for writer in writers:
+            await until(lambda writer=writer: writer.acknowledged)
+        if number % 2:
+            await world.exports.remove(HEAD, FIRST.extent)
+        else:
+            await world.exports.end_paths(HEAD, FIRST.extent, FIRST.epoch)
+        stored = [writer.stored(device) for writer in writers]
+        for writer, at_the_cut in zip(writers, stored, strict=True):
+            await writer.task
+            assert writer.acknowledged <= at_the_cut == writer.stored(device)
+    assert not bystander.task.done()
+    await world.exports.stop_server(HEAD)
+    await bystander.task
+
+
+@pytest.mark.parametrize(("major", "is_safe"), [(7, False), (9, False), (10, True), ("x", False)])
+def test_only_known_good_versions_get_threads(major: object, is_safe: bool) -> None:
+    assert io_threads.are_safe({"qemu": {"major": major, "minor": 2}}) is is_safe
+
+
+def test_extents_on_partitions_of_one_disk_share_its_thread(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr(sysfs, "BLOCK", tmp_path)
+    for extent, below in enumerate(("cciss!c0d0/p1", "cciss!c0d0/p2", "sdb")):
+        (tmp_path / below).mkdir(parents=True)
+        if "/" in below:
+            (tmp_path / below / "partition").touch()
+        slaves = tmp_path / f"dm-{extent}" / "slaves"
+        slaves.mkdir(parents=True)
+        (slaves / Path(below).name).symlink_to(tmp_path / below)
+    found = [io_threads.thread_id(f"/dev/dm-{extent}") for extent in range(3)]
+    assert found == ["io-cciss_c0d0", "io-cciss_c0d0", "io-sdb"]
