@@ -3,20 +3,18 @@
 import asyncio
 import contextlib
 import os
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from tests.contract.exports_world import QemuWorld, qemu_world
+from tests.contract.exports_world import QemuWorld
 from tests.transports.authority import Authority
 from tests.transports.nbd_client import NbdClient, RefusedError
+from tests.transports.qemu_versions import major_version, world
 from tests.transports.thread_activity import serving_thread
 from tests.waiting import until
-from tools.lab.emulator import ensure_emulator
 from vastskyd.kernel import sysfs
-from vastskyd.kernel.subprocesses import run
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.device_names import export_unit
 from vastskyd.model.ids import ExtentId, NodeId
@@ -24,27 +22,15 @@ from vastskyd.ports.transport import Export
 from vastskyd.transports.nbd import io_threads
 from vastskyd.transports.nbd.target import QemuExports
 
+__all__ = ["world"]
+
 HEAD, OTHER_HEAD = NodeId("head1"), NodeId("head2")
 FIRST, SECOND = (Export(HEAD, ExtentId(digit * 16), 3, digit) for digit in "12")
 MAIN = 0
 
 
-@pytest.fixture(params=["installed", pytest.param("debian-13", marks=pytest.mark.lab)])
-def qemu(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    if request.param == "debian-13":
-        monkeypatch.setenv("VASTSKY_QSD", " ".join(ensure_emulator().storage_daemon))
-
-
-@pytest.fixture
-async def world(qemu: None) -> AsyncIterator[QemuWorld]:
-    async with qemu_world() as found:
-        yield found
-
-
 async def has_threads() -> bool:
-    program = os.environ.get("VASTSKY_QSD", "qemu-storage-daemon").split()
-    said = (await run((*program, "--version"), 30)).output
-    return int(said.split()[2].split(".")[0]) >= 10
+    return await major_version() >= 10
 
 
 async def add(world: QemuWorld, export: Export, disk: int) -> None:

@@ -87,8 +87,15 @@ MUTANTS = (
         "threads-in-old-qemu",
         "QEMU 7.2 gets I/O threads, and aborts when a connection is closed",
         "vastskyd/transports/nbd/io_threads.py",
-        ("            return major >= _FIRST_SAFE_MAJOR\n", "            return True\n"),
+        ("    return major_version(version) >= _FIRST_SAFE_MAJOR\n", "    return True\n"),
         "tests/transports/test_io_threads.py",
+    ),
+    mutant(
+        "hung-disk-stalls-all-exports",
+        "exports are changed while a disk hangs, which stalls the server's other exports",
+        "vastskyd/transports/nbd/target.py",
+        ("    if draining and await _has_graph_lock(qmp):\n", "    if False:\n"),
+        "tests/transports/test_hung_disk.py",
     ),
     # --- order -----------------------------------------------------------------------------
     mutant(

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from vastskyd.kernel import sysfs
-from vastskyd.transports.nbd.qmp_commands import Command
+from vastskyd.transports.nbd.qmp_commands import Command, major_version
 
 # Further disks share these threads.
 SERVER_MAX = 8
@@ -26,10 +26,7 @@ _FIRST_SAFE_MAJOR = 10
 
 def are_safe(version: object) -> bool:
     """Decodes query-version, and returns whether this QEMU can run NBD exports in threads."""
-    match version:
-        case {"qemu": {"major": int(major)}}:
-            return major >= _FIRST_SAFE_MAJOR
-    return False
+    return major_version(version) >= _FIRST_SAFE_MAJOR
 
 
 def thread_id(device: str) -> str:

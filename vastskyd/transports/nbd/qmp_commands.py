@@ -176,6 +176,14 @@ def _read_export(head: NodeId, item: object) -> Export:
     return Export(head, ExtentId(extent), int(match[1]), match[2])
 
 
+def major_version(answer: object) -> int:
+    """Decodes query-version. Returns 0 if it is not understood."""
+    match answer:
+        case {"qemu": {"major": int(major)}}:
+            return major
+    return 0
+
+
 def is_shutting_down(answer: object, export: Export) -> bool:
     """Returns whether query-block-exports shows that the export is being removed."""
     items = answer if isinstance(answer, list) else []

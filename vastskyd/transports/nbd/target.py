@@ -43,6 +43,7 @@ END_PATHS_S = 3.0
 # The same timeout as for udev to create a volume's link.
 OPEN_TIMEOUT_S = 10.0
 _POLL_S = 0.02
+_LAST_MAJOR_WITHOUT_GRAPH_LOCK = 7
 
 
 class QemuExports:
@@ -192,7 +193,8 @@ class QemuExports:
     # --- exports --------------------------------------------------------------------------
 
     async def add(self, export: Export, device: str) -> None:
-        """Serves the device to the head. Raises DeviceError if the head has no server."""
+        """Serves the device to the head. Raises DeviceError if the head has no server, and
+        BusyError while another of the server's disks hangs."""
         async with self._adding:
             # All servers are asked: the extent must be served nowhere else on this host.
             for other in await self.exports():
@@ -206,6 +208,7 @@ class QemuExports:
             try:
                 await self._ensure_thread(export.head, device)
                 async with self._server(export.head) as qmp:
+                    await _require_no_hung_disk(qmp, export)
                     await _delete_node(qmp, export.extent)  # left by an interrupted add
                     await _open(qmp, qmp_commands.add_node(export, device, _aio(device)))
                     await _add_export(qmp, export, device)
@@ -255,6 +258,7 @@ class QemuExports:
             export = next((e for e in served if (e.extent, e.epoch) == (extent, epoch)), None)
             if export is None:
                 raise NotFoundError(f"extent {extent} is not served to {head} at epoch {epoch}")
+            await _require_no_hung_disk(qmp, export)
             try:
                 await _cut(qmp, head, extent, END_PATHS_S)
             except DeviceError as error:
@@ -287,6 +291,30 @@ class QemuExports:
 async def _execute(qmp: Qmp, command: qmp_commands.Command) -> None:
     name, arguments = command
     await qmp.execute(name, QMP_TIMEOUT_S, **arguments)
+
+
+async def _require_no_hung_disk(qmp: Qmp, changed: Export) -> None:
+    """Raises BusyError if another export is cut off, but still waits for its disk.
+
+    To add or remove any export, newer QEMU stops all of them until every request has completed
+    (block/graph-lock.c, bdrv_graph_wrlock). Only fencing cannot be postponed.
+    """
+    answer = await qmp.execute("query-block-exports", QMP_TIMEOUT_S)
+    draining = [
+        export.extent
+        for export in qmp_commands.read_exports(changed.head, answer)
+        if export.extent != changed.extent and qmp_commands.is_shutting_down(answer, export)
+    ]
+    if draining and await _has_graph_lock(qmp):
+        raise BusyError(
+            f"the export server for {changed.head} waits for the disk of extent {draining[0]}",
+            hint="if the disk does not answer any more, pull it or restart this host",
+        )
+
+
+async def _has_graph_lock(qmp: Qmp) -> bool:
+    version = await qmp.execute("query-version", QMP_TIMEOUT_S)
+    return qmp_commands.major_version(version) > _LAST_MAJOR_WITHOUT_GRAPH_LOCK
 
 
 async def _threads(qmp: Qmp) -> list[str]:
