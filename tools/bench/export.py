@@ -48,6 +48,7 @@ WORKLOADS = {
     f"4 KiB random writes, queue depth {REQUESTS}": Workload("randwrite", 4 * KIB, REQUESTS),
     "4 KiB random writes, queue depth 1": Workload("randwrite", 4 * KIB, 1),
     f"4 KiB random reads, queue depth {REQUESTS}": Workload("randread", 4 * KIB, REQUESTS),
+    "4 KiB random reads, queue depth 1": Workload("randread", 4 * KIB, 1),
     f"{REQUEST_KIB} KiB sequential writes": Workload("write", LARGEST, 8),
     f"{2 * REQUEST_KIB} KiB sequential writes": Workload("write", 2 * LARGEST, 4),
     f"{REQUEST_KIB} KiB sequential reads": Workload("read", LARGEST, 8),
