@@ -1,6 +1,7 @@
 """An NBD client that keeps a queue full. It negotiates like a head, and takes less CPU time per
 small request than the servers that it measures."""
 
+import contextlib
 import random
 import socket
 import struct
@@ -52,6 +53,8 @@ def run_load(workload: Workload, seconds: float, address: Address) -> Done:
         with connection:
             done = _transmit(connection, export.size_bytes, workload, seconds)
             connection.sendall(_REQUEST.pack(_REQUEST_MAGIC, 0, _DISCONNECT, 0, 0, 0))
+            with contextlib.suppress(OSError):
+                connection.recv(1)  # QEMU logs errors if the client closes first
             return done
 
 
