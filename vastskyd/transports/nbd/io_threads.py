@@ -20,7 +20,8 @@ SERVER_MAX = 8
 HOST_MAX = 32
 
 # QEMU 7.2 closes a connection in the export's thread, and then aborts (nbd/server.c, nbd_trip;
-# blockdev-nbd.c, nbd_blockdev_client_closed). 10.0 moves to the main thread first.
+# blockdev-nbd.c, nbd_blockdev_client_closed). 10.0 moves to the main thread first, but starts
+# coroutines for the closed socket until that has run. It aborts if the main thread stays blocked.
 _FIRST_SAFE_MAJOR = 10
 
 
