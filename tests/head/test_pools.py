@@ -3,12 +3,16 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from vastskyd.head.planning.pool_fill import FillMeter
 from vastskyd.head.planning.pools import first_bytes, pool_table
+from vastskyd.model.cluster.pools import RECENT_S, PoolCondition
 from vastskyd.model.cluster.records import Encryption, Layout
+from vastskyd.model.device_names import PoolName
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
 from vastskyd.model.units import MIB
+from vastskyd.ports.thin_pools import PoolStatus
 
 # The MiB of each segment, and how many of them hold thin metadata.
 SEGMENTS = st.tuples(st.integers(1, 50), st.integers(0, 50)).map(
@@ -69,3 +73,16 @@ def test_volume_finds_its_data_in_the_data_area(
     after = pool_table(volume(plain, more), devices)
     assert not before.metadata
     assert first_bytes(after.space, sum(plain) * MIB) == before.space
+
+
+def test_fill_meter_reports_the_growth_of_the_last_period() -> None:
+    meter, name = FillMeter(), PoolName(VolumeId("a" * 24), 1)
+
+    def recent(now_s: float, used_bytes: int, size_bytes: int = MIB) -> int:
+        status = PoolStatus("", frozenset(), PoolCondition.WRITABLE, 0, size_bytes, used_bytes)
+        return meter.look({name: status}, now_s)[name].recent_bytes
+
+    assert recent(0, 0, size_bytes=0) == 0  # it is not active yet
+    assert [recent(1, 500), recent(100, 600), recent(105, 900)] == [0, 100, 400]
+    assert [recent(100 + RECENT_S, 900), recent(105 + RECENT_S, 900)] == [300, 0]
+    assert [recent(200, 100), recent(201, 150)] == [0, 50]

@@ -8,7 +8,14 @@ from vastskyd.manager.state import pool_growth, pools
 from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX
 from vastskyd.manager.state.pools import PoolSpace
-from vastskyd.model.cluster.pools import METADATA_MAX_BYTES, PoolCondition, snapshot_obstacle
+from vastskyd.model.cluster.pools import (
+    METADATA_MAX_BYTES,
+    RECENT_S,
+    Pool,
+    PoolCondition,
+    Snapshot,
+    snapshot_obstacle,
+)
 from vastskyd.model.cluster.records import Layout, Segment, Volume, VolumeState
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.reported_state import PoolReport
@@ -31,7 +38,11 @@ class PlayedPool:
             layout=Layout.RAID1,
             state=VolumeState.AVAILABLE,
             segments=(),
+            pool=Pool(
+                device=0, last=1, snapshots=() if thin else (Snapshot(1, "s", size_bytes, 0),)
+            ),
         )
+        self.recent_bytes = 0
         self.used_bytes = 0 if thin else size_bytes
         self.metadata_used_bytes = 2 * MIB + self.used_bytes // TREE_SHARE
         if thin:
@@ -52,12 +63,13 @@ class PlayedPool:
 
     def report(self) -> PoolReport:
         return PoolReport(
-            step=0,
+            step=1,
             condition=PoolCondition.WRITABLE,
             size_bytes=self.space.data_bytes,
             used_bytes=_rounded_up(self.used_bytes, self.space.data_bytes),
             map_size_bytes=self.space.metadata_bytes,
             map_used_bytes=_rounded_up(self.metadata_used_bytes, self.space.metadata_bytes),
+            recent_bytes=self.recent_bytes,
         )
 
     def extension(self) -> PoolSpace | None:
@@ -65,41 +77,81 @@ class PlayedPool:
         sizes = () if missing is None else pool_growth._sizes(self.volume, self.report(), missing)
         return next(iter(sizes), None)
 
+    def settle(self) -> None:
+        while (extension := self.extension()) is not None:
+            self.extend(extension)
+
+    def fill(self, rate_bytes_s: float) -> list[float]:
+        """Writes all of the volume at this rate. Returns how long the writer had to wait."""
+        first_bytes, waits_s = self.used_bytes, []
+        while self.used_bytes < first_bytes + self.volume.size_bytes:
+            self.recent_bytes = min(self.used_bytes - first_bytes, int(rate_bytes_s * RECENT_S))
+            free_bytes = self.space.data_bytes - self.used_bytes
+            extension = self.extension()
+            if extension is None:
+                self.used_bytes += min(max(MIB, free_bytes // 32), free_bytes)
+                continue
+            ready_s = REACTION_S + extension.total_bytes / RATE_BYTES_S
+            if ready_s > free_bytes / rate_bytes_s:
+                waits_s.append(ready_s - free_bytes / rate_bytes_s)
+            self.used_bytes += min(int(ready_s * rate_bytes_s), free_bytes)
+            self.extend(extension)
+        return waits_s
+
 
 @pytest.mark.parametrize("thin", [True, False], ids=["thin", "snapshot"])
 @pytest.mark.parametrize("size_bytes", [200 * GIB, TIB, 16 * TIB], ids=["200G", "1T", "16T"])
-@pytest.mark.parametrize(("speed", "wait_max_s"), [(0.5, REACTION_S), (1.0, 130)])
-def test_growth_keeps_up_with_a_writer_that_fills_the_volume(
-    size_bytes: int, thin: bool, speed: float, wait_max_s: float
-) -> None:
-    """`speed` is relative to the zeroing."""
+def test_growth_keeps_up_with_a_writer_that_fills_the_volume(size_bytes: int, thin: bool) -> None:
+    """It writes half as fast as the disks zero, and waits only while the pool is small."""
     pool = PlayedPool(size_bytes, thin=thin)
-    end_bytes, longest_s = pool.used_bytes + size_bytes, 0.0
-    while pool.used_bytes < end_bytes:
-        extension = pool.extension()
-        if extension is None:
-            pool.used_bytes += max(GIB // 8, min(pool.space.data_bytes // 256, 8 * GIB))
-            continue
-        written_bytes = int(speed * (extension.total_bytes + REACTION_S * RATE_BYTES_S))
-        free_bytes = pool.space.data_bytes - pool.used_bytes
-        longest_s = max(longest_s, (written_bytes - free_bytes) / RATE_BYTES_S / speed)
-        pool.used_bytes += min(written_bytes, free_bytes)
-        pool.extend(extension)
-    assert longest_s < wait_max_s
+    end_bytes = pool.used_bytes + size_bytes
+    waits_s = pool.fill(RATE_BYTES_S / 2)
+    assert len(waits_s) <= 7
+    assert max(waits_s) < REACTION_S + 15
     assert len(pool.volume.segments) <= POOL_SEGMENTS_MAX * 2 // 3
     assert pool.space.data_bytes < 1.25 * end_bytes
+
+
+@pytest.mark.parametrize("thin", [True, False], ids=["thin", "snapshot"])
+def test_writer_as_fast_as_the_zeroing_waits_for_part_of_a_step(thin: bool) -> None:
+    assert max(PlayedPool(TIB, thin=thin).fill(RATE_BYTES_S)) < 140
+
+
+@pytest.mark.parametrize("size_bytes", [GIB, TIB, 16 * TIB], ids=["1G", "1T", "16T"])
+def test_idle_pool_grows_only_until_it_has_space_for_a_snapshot(size_bytes: int) -> None:
+    thin, thick = PlayedPool(size_bytes, thin=True), PlayedPool(size_bytes, thin=False)
+    for pool in (thin, thick):
+        pool.settle()
+        assert not snapshot_obstacle(pool.report(), size_bytes)
+    assert len(thin.volume.segments) == 1
+    assert thick.space.data_bytes - size_bytes <= min(size_bytes // 5, 32 * GIB)
+
+
+def test_burst_allocates_no_more_than_the_volume_can_use() -> None:
+    pool = PlayedPool(4 * GIB, thin=True)
+    pool.fill(100 * RATE_BYTES_S)
+    pool.settle()
+    assert pool.space.data_bytes < 1.5 * 4 * GIB
+
+
+def test_only_the_first_snapshot_of_a_mapped_volume_needs_no_free_space() -> None:
+    later = PlayedPool(TIB, thin=False).report()
+    first = msgspec.structs.replace(later, step=0)
+    assert not snapshot_obstacle(first, TIB)
+    assert snapshot_obstacle(first, 2 * TIB) == "its pool is nearly full"
+    assert snapshot_obstacle(later, TIB) == "its pool is nearly full"
 
 
 @pytest.mark.parametrize("size_tib", [1, 4, 16, 29])
 def test_metadata_never_fills_when_each_snapshot_copies_all_mappings(size_tib: int) -> None:
     """One write to each leaf does that, and takes hardly any data space."""
     pool = PlayedPool(size_tib * TIB, thin=False)
+    pool.settle()
     snapshots = 0
     while snapshots < 200 and not snapshot_obstacle(pool.report(), pool.volume.size_bytes):
         snapshots += 1
         pool.metadata_used_bytes += pool.volume.size_bytes // TREE_SHARE
         assert pool.metadata_used_bytes < pool.space.metadata_bytes <= METADATA_MAX_BYTES
-        while (extension := pool.extension()) is not None:
-            pool.extend(extension)
+        pool.settle()
     assert snapshots == 200 or pool.space.metadata_bytes > METADATA_MAX_BYTES - 4 * MIB
     assert snapshots >= min(200, 190 // size_tib)

@@ -94,7 +94,7 @@ def test_largest_volume_gets_snapshots() -> None:
         await cluster.checker.snapshots.check_all("n1", "v")
         await asyncio.sleep(20)
         view = await cluster.volume("v")
-        assert 120 * GIB <= view.space_bytes - view.size_bytes <= 180 * GIB
+        assert 16 * GIB <= view.space_bytes - view.size_bytes <= 32 * GIB
 
     policy = msgspec.structs.replace(shapes.LARGE_POLICY, segment_max_bytes=2 * TIB)
     with pytest.MonkeyPatch.context() as patch:

@@ -13,6 +13,7 @@ from vastskyd.head.planning.observed import (
     ObservedVolume,
     kernel_name,
 )
+from vastskyd.head.planning.pool_fill import FillMeter
 from vastskyd.model.cluster.parity import split_array_number
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.device_names import (
@@ -41,7 +42,7 @@ from vastskyd.ports.devicemapper import (
     MultipathStatus,
     PathCondition,
 )
-from vastskyd.ports.host import Kernel
+from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.md import MdArray, MemberState
 from vastskyd.ports.thin_pools import PoolStatus
 from vastskyd.ports.transport import LegPath
@@ -67,12 +68,16 @@ class _Shown(msgspec.Struct, frozen=True):
 class Observer:
     """Reads the devices repeatedly. While nothing changes, it returns the same object."""
 
-    def __init__(self, kernel: Kernel) -> None:
+    def __init__(self, kernel: Kernel, clock: Clock) -> None:
         self._kernel = kernel
+        self._clock = clock
+        self._fill = FillMeter()
         self._combine = Memo(_combine)
 
     async def look(self) -> ObservedDevices:
-        return self._combine(await _read(self._kernel))
+        shown = await _read(self._kernel)
+        pools = self._fill.look(shown.pools, self._clock.monotonic_s())
+        return self._combine(msgspec.structs.replace(shown, pools=pools))
 
 
 async def observe(kernel: Kernel) -> ObservedDevices:

@@ -104,7 +104,7 @@ class HeadRole:
         self._kernel = kernel
         self._clock = clock
         self._changed = changed
-        self._observer = Observer(kernel)
+        self._observer = Observer(kernel, clock)
         self._monitor = LegMonitor(leg_timeout_s)
         self._resyncs = ResyncCounters(kernel.dm)
         self._scrubber = Scrubber(kernel.md, clock, changed)

@@ -23,7 +23,8 @@ class PoolTable(msgspec.Struct, frozen=True):
 class PoolStatus(msgspec.Struct, frozen=True):
     """The state of a pool, whose path is `device`. `below` has the kernel names of the devices that
     hold its metadata and data. `step` is the number of the last completed step. `snapshot_times`
-    has the wall clock times of the latest snapshots of the volume that this daemon has created."""
+    has the wall clock times of the latest snapshots of the volume that this daemon has created.
+    `recent_bytes` is as in PoolReport, and is added by the head."""
 
     device: str
     below: frozenset[str]
@@ -34,6 +35,7 @@ class PoolStatus(msgspec.Struct, frozen=True):
     map_size_bytes: int = 0
     map_used_bytes: int = 0
     snapshot_times: tuple[tuple[int, float], ...] = ()
+    recent_bytes: int = 0
 
 
 class PoolUsage(msgspec.Struct, frozen=True):

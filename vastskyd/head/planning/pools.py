@@ -198,4 +198,5 @@ def report_of(draft: Draft) -> PoolReport | None:
         map_used_bytes=status.map_used_bytes,
         snapshots=tuple(sorted(draft.observed.snapshots.get(draft.spec.id, {}))),
         snapshot_times=status.snapshot_times,
+        recent_bytes=status.recent_bytes,
     )

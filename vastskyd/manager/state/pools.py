@@ -6,6 +6,7 @@ volume's segments, in order, is the pool's data space (model/cluster/pools.py).
 
 import re
 from datetime import UTC, datetime
+from itertools import dropwhile
 
 import msgspec
 
@@ -17,6 +18,7 @@ from vastskyd.model.cluster.pools import (
     Pool,
     PoolCondition,
     Snapshot,
+    freeze_reserve_bytes,
     tree_bytes,
 )
 from vastskyd.model.cluster.records import Segment, Volume
@@ -29,9 +31,7 @@ _METADATA_SHARE = 2048
 _METADATA_BASE_BYTES = 16 * MIB
 _METADATA_FREE_SHARE = 4
 
-_FIRST_SHARE = 8
-# New space is zeroed before it is used. The threshold is larger than a step, so that what is free
-# lasts while a step is zeroed.
+# The threshold is larger than a step, so that what is free lasts while a step is zeroed.
 _THRESHOLD_SHARE = 10
 _STEP_SHARE = 12
 STEP_MIN_BYTES = 32 * MIB
@@ -41,9 +41,13 @@ _STEP_MAX_BYTES = 60 * GIB
 # Pools on larger segments take larger steps, because the number of segments is limited.
 _STEPS_TO_DOUBLE_MAX = 512
 
-_THIN_FIRST_MAX_BYTES = GIB
-# A large thin volume starts small. Its pool grows in steps as if it were up to this much larger.
+# A pool starts small. Until it is as large as its volume, it grows as if it were this much larger.
 _CATCH_UP_FACTOR = 5
+# The free space lasts for this many times RECENT_S at the measured rate.
+_LEAD_FACTOR = 2
+_REWRITE_SHARE = 4
+# Writes may wait while a step is zeroed, so a small pool takes small steps.
+_ZEROED_STEP_FACTOR = 2
 
 VERSIONS_MAX = 24
 _TIME_NAME = re.compile(r"\d{8}-\d{6}")
@@ -71,18 +75,19 @@ def allocated(segments: tuple[Segment, ...]) -> PoolSpace:
     return PoolSpace(metadata_bytes, sum(each.length_bytes for each in segments) - metadata_bytes)
 
 
+def pool_segments(segments: tuple[Segment, ...]) -> tuple[Segment, ...]:
+    """Returns the segments without those that the volume had before its pool."""
+    return tuple(dropwhile(lambda segment: not segment.map_bytes, segments))
+
+
 def has_metadata(volume: Volume) -> bool:
     """Returns whether the first segments of the volume's pool are ready."""
     return any(segment.map_bytes for segment in volume.segments)
 
 
 def thin_data_bytes(size_bytes: int) -> int:
-    """Returns the data space that a new thin volume gets if the disks allow it.
-
-    >>> [thin_data_bytes(size) // MIB for size in (8 * MIB, 4 * GIB, 10_000 * GIB)]
-    [8, 512, 1024]
-    """
-    return min(align_up(size_bytes), _first_data_bytes(size_bytes), _THIN_FIRST_MAX_BYTES)
+    """Returns the data space that a new thin volume gets."""
+    return min(align_up(size_bytes), STEP_MIN_BYTES)
 
 
 def thin_space(data_bytes: int) -> PoolSpace:
@@ -94,19 +99,15 @@ def first_snapshot_space(size_bytes: int) -> PoolSpace:
     """Returns the space that a volume of this size gets for its first snapshot.
 
     >>> space = first_snapshot_space(80 * GIB)
-    >>> space.metadata_bytes // MIB, space.data_bytes // GIB
-    (61, 10)
+    >>> space.metadata_bytes // MIB, space.data_bytes // MIB
+    (57, 32)
     """
-    data_bytes = _first_data_bytes(size_bytes)
+    data_bytes = STEP_MIN_BYTES
     return PoolSpace(_initial_metadata_bytes(size_bytes + data_bytes), data_bytes)
 
 
 def _initial_metadata_bytes(data_bytes: int) -> int:
     return min(_METADATA_BASE_BYTES + metadata_for(data_bytes), metadata_left_bytes(()))
-
-
-def _first_data_bytes(size_bytes: int) -> int:
-    return align_up(max(STEP_MIN_BYTES, min(size_bytes // _FIRST_SHARE, _STEP_MAX_BYTES)))
 
 
 def metadata_for(data_bytes: int) -> int:
@@ -132,13 +133,26 @@ def missing_space(volume: Volume, report: PoolReport) -> PoolSpace | None:
 
 
 def _missing_data(volume: Volume, report: PoolReport) -> int:
-    base_bytes = report.size_bytes
-    if base_bytes >= _THIN_FIRST_MAX_BYTES:
-        base_bytes = max(base_bytes, min(volume.size_bytes, _CATCH_UP_FACTOR * base_bytes))
+    """Keeps enough space free for the pool's size, for the measured writes and for a snapshot."""
+    own_bytes = allocated(pool_segments(volume.segments)).data_bytes
+    base_bytes = max(own_bytes, min(volume.size_bytes, _CATCH_UP_FACTOR * own_bytes))
     most_bytes = max(_STEP_MAX_BYTES, base_bytes // _STEPS_TO_DOUBLE_MAX)
-    if report.size_bytes - report.used_bytes >= min(base_bytes // _THRESHOLD_SHARE, 2 * most_bytes):
+    lead_bytes, reserve_bytes = _lead_bytes(volume, report), freeze_reserve_bytes(report.size_bytes)
+    wanted_bytes = max(base_bytes // _THRESHOLD_SHARE, lead_bytes, 2 * reserve_bytes)
+    if report.size_bytes - report.used_bytes >= min(wanted_bytes, 2 * most_bytes):
         return 0
-    return align_up(max(STEP_MIN_BYTES, min(base_bytes // _STEP_SHARE, most_bytes)))
+    step_bytes = max(base_bytes // _STEP_SHARE, lead_bytes, reserve_bytes)
+    step_bytes = min(step_bytes, most_bytes, _ZEROED_STEP_FACTOR * own_bytes)
+    return align_up(max(STEP_MIN_BYTES, step_bytes))
+
+
+def _lead_bytes(volume: Volume, report: PoolReport) -> int:
+    """Returns the space that the present writes will need soon. A pool never shrinks, so this is
+    limited to the unwritten part of the volume, or with snapshots to a share of the volume."""
+    has_snapshots = volume.pool is not None and bool(volume.pool.snapshots)
+    rewritten_bytes = volume.size_bytes // _REWRITE_SHARE if has_snapshots else 0
+    most_bytes = max(volume.size_bytes - report.used_bytes, rewritten_bytes)
+    return min(_LEAD_FACTOR * report.recent_bytes, most_bytes)
 
 
 def _missing_metadata(volume: Volume, report: PoolReport) -> int:

@@ -26,6 +26,9 @@ SNAPSHOTS_MAX = 200
 CLONES_MAX = 32
 """How many clones can be copied from one volume at a time."""
 
+RECENT_S = 15.0
+"""The period over which a head measures how fast a pool fills up."""
+
 # A mapping takes 16 bytes for each block, in B-tree leaves that may be half empty.
 _TREE_SHARE = POOL_BLOCK_BYTES // 32
 _FREEZE_SHARE = 20
@@ -155,6 +158,8 @@ class PoolFill(Protocol):
     kernel's own reserve."""
 
     @property
+    def step(self) -> int: ...
+    @property
     def condition(self) -> PoolCondition: ...
     @property
     def size_bytes(self) -> int: ...
@@ -181,11 +186,17 @@ def tree_bytes(mapped_bytes: int) -> int:
     return mapped_bytes // _TREE_SHARE
 
 
+def freeze_reserve_bytes(pool_bytes: int) -> int:
+    """Returns the free space that a snapshot requires in a pool of this size."""
+    return min(pool_bytes // _FREEZE_SHARE, _FREEZE_MAX_BYTES)
+
+
 def snapshot_obstacle(fill: PoolFill, volume_bytes: int) -> str:
     """Returns why the volume cannot get a snapshot now, or an empty string.
 
     A snapshot freezes the volume's file system, which writes its dirty pages. If the pool filled
-    up meanwhile, the file system would stay frozen until the pool is extended.
+    up meanwhile, the file system would stay frozen until the pool is extended. Before its
+    first step, a pool that maps the whole volume shares no blocks, so those writes need no space.
     """
     if fill.condition is PoolCondition.DAMAGED:
         return "its thin metadata is damaged"
@@ -193,8 +204,8 @@ def snapshot_obstacle(fill: PoolFill, volume_bytes: int) -> str:
         return "its thin metadata is full"
     if fill.condition is PoolCondition.FULL:
         return "its pool is full"
-    reserve_bytes = min(fill.size_bytes // _FREEZE_SHARE, _FREEZE_MAX_BYTES)
-    if fill.size_bytes - fill.used_bytes < reserve_bytes:
+    needs_space = fill.step or fill.used_bytes < volume_bytes
+    if needs_space and fill.size_bytes - fill.used_bytes < freeze_reserve_bytes(fill.size_bytes):
         return "its pool is nearly full"
     needed_bytes = tree_bytes(min(fill.used_bytes, volume_bytes))
     if fill.map_size_bytes - fill.map_used_bytes <= needed_bytes:

@@ -220,7 +220,7 @@ class PoolReport(SparseRecord):
     Usage is rounded, so that the report does not change with every write.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"snapshot_times": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"snapshot_times": 2, "recent_bytes": 2}
 
     step: int
     """The number of the last pool operation that was applied."""
@@ -235,6 +235,8 @@ class PoolReport(SparseRecord):
     """The programs and devices that use a snapshot that should be detached."""
     snapshot_times: tuple[tuple[int, PointInTime], ...] = ()
     """The latest snapshots that this daemon has created, by thin device id."""
+    recent_bytes: int = 0
+    """By how much `used_bytes` has grown within the last RECENT_S."""
 
 
 class ServiceReport(SparseRecord):
