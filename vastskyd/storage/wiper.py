@@ -132,24 +132,24 @@ class Wiper:
         queue = (disk, spec.volume) if is_new and length_bytes > self.chunk_bytes else None
         earlier = [each.task for each in self._running.values() if queue and each.queue == queue]
         wipe = self._running[spec.id] = _Wipe(disk, queue, unused=is_new or is_cancelled)
+        wanted = _ranges_to_wipe(spec, record, length_bytes)
         wipe.task = asyncio.create_task(
-            self._wipe(wipe, record, length_bytes, earlier), name=f"wipe {spec.id}"
+            self._wipe(wipe, record, wanted, earlier), name=f"wipe {spec.id}"
         )
 
     async def _wipe(
         self,
         wipe: _Wipe,
         record: ExtentRecord,
-        length_bytes: int,
+        wanted: tuple[Range, ...],
         earlier: list[asyncio.Task[None]],
     ) -> None:
         disk, extent = wipe.disk, record.id
-        span = (record.offset_bytes, record.offset_bytes + length_bytes)
         try:
             await self._background.give_way(disk)
             if (enrolled := self._enrolled.get(disk)) is None:
                 return
-            dirty = difference(span, [span], enrolled.description.zeroed)
+            dirty = difference(record.span, wanted, enrolled.description.zeroed)
             wipe.done_bytes = record.length_bytes - total_bytes(dirty)
             if wipe.done_bytes:  # a late wipe must not reach the parts that this one skips
                 await self._disks.wait_for_wipes(
@@ -215,6 +215,14 @@ class Wiper:
 def _is_unchanged(description: DiskDescription, began: ExtentRecord) -> bool:
     record = find(description, began.id)
     return record is not None and record.state is began.state
+
+
+def _ranges_to_wipe(spec: ExtentSpec, record: ExtentRecord, length_bytes: int) -> tuple[Range, ...]:
+    """Returns the extent's first `length_bytes` on the disk, without a new one's exempt range."""
+    at, (start, end) = record.offset_bytes, spec.unwiped
+    is_exempt = record.state is ExtentRecordState.PREPARING and start < end
+    exempt = [(at + start, at + end)] if is_exempt else []
+    return difference(record.span, [(at, at + length_bytes)], exempt)
 
 
 def _length_to_wipe(spec: ExtentSpec, record: ExtentRecord) -> int:

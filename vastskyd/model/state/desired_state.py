@@ -100,7 +100,12 @@ class RecoveryMetadata(SparseRecord):
 class ExtentSpec(SparseRecord):
     """The desired state of an extent on its storage host."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "sector_bytes": 1, "in_pool": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "transport": 1,
+        "sector_bytes": 1,
+        "in_pool": 1,
+        "unwiped": 2,
+    }
 
     id: ExtentId
     disk: DiskId
@@ -126,6 +131,8 @@ class ExtentSpec(SparseRecord):
     """The extent belongs to a clone and is stored in the thin pool of a volume attached to this
     host (clone_sources.py). That volume's head creates its device.
     """
+    unwiped: tuple[int, int] = (0, 0)
+    """With `wipe_first`: the start and end, within the extent, of a range that needs no zeros."""
 
 
 class ExportServerSpec(SparseRecord):
