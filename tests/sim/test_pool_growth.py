@@ -8,6 +8,7 @@ import pytest
 from tests.sim.cluster import APART, POLICY, REBUILD_DELAY_S, Shape, SimCluster
 from tests.sim.shapes import converged
 from tests.sim.test_cluster import at_the_end, simulate
+from tests.sim.test_recover import lose, recover
 from tests.sim.test_snapshots import GRAINS, HEAD, busy, make, take
 from tests.tiers import long_except
 from vastskyd.model.api import requests
@@ -15,6 +16,7 @@ from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import NoSpaceError, UnreachableError
 from vastskyd.model.units import GIB, MIB, TIB
+from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 
 TWO_STORES: Shape = {name: host for name, host in APART.items() if name != "s3"}
 
@@ -315,3 +317,19 @@ def test_wipes_that_queue_on_a_slow_disk_do_not_time_out(caplog: pytest.LogCaptu
         assert events.count("layout-changing") <= events.count("layout-changed") + 1
 
     simulate(body, lambda: spacious(TWO_STORES))
+
+
+def test_pool_grows_if_the_database_is_lost_before_a_new_array_exists() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 2)
+        point = (HEAD, "md.create")
+        cluster.world.plan = plan = ScriptedFaults({(*point, 1): Fault(FaultKind.CRASH)})
+        for number in range(30):
+            cluster.spawn(cluster.checker.write(HEAD, "v", number))
+        await cluster.until("the head is killed", 60, lambda: plan.passed.get(point))
+        await lose(cluster)
+        await recover(cluster)
+        await cluster.until("the writes complete", 60, lambda: not busy(cluster))
+        await overwrite(cluster)
+
+    simulate(body, spacious)

@@ -325,7 +325,7 @@ class _Rebuilding:
                 )
                 for location in locations
             ),
-            initialised=config.initialised or reported is not None,
+            initialised=config.initialised,  # a head may have legs that have no array yet
             revision=revision,
             in_doubt=in_doubt,
             layout=config.layout,
