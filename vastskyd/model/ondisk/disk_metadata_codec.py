@@ -18,6 +18,7 @@ from vastskyd.model.ondisk.disk_metadata import (
     POOL_FEATURE,
     SLOT_BYTES,
     SLOT_MAGIC,
+    UNZEROED_POOL_FEATURE,
     DiskDescription,
     ExtentRecord,
     problem,
@@ -28,7 +29,7 @@ FORMAT_VERSION = 1
 # The same body, but readers must support the required features. Release 0.2.0 reads only format 1,
 # so it does not use such a disk either.
 FORMAT_WITH_FEATURES = 2
-KNOWN_FEATURES = frozenset({MIRROR_FEATURE, PARITY_FEATURE, POOL_FEATURE})
+KNOWN_FEATURES = frozenset({MIRROR_FEATURE, PARITY_FEATURE, POOL_FEATURE, UNZEROED_POOL_FEATURE})
 
 # A slot is written in whole blocks, as direct I/O requires.
 BLOCK_BYTES = 4096
