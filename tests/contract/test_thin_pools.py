@@ -336,6 +336,33 @@ async def test_changes_are_listed_after_a_crash_and_to_several_callers(
     await pooled.remove()
 
 
+async def mapped_mib(pooled: Pooled) -> list[int]:
+    found = await pooled.pools.mapped_blocks(NAME, 0)
+    return [at for at in range(2 * SIZE // MIB) if found.has(at * MIB)]
+
+
+async def test_mapped_blocks_are_those_of_all_devices(pooled: Pooled) -> None:
+    device = await pooled.pooled(SIZE)
+    await pooled.copy(1)
+    assert await mapped_mib(pooled) == [*range(8)]
+    await pooled.write(device, 3, WHOLE)  # its mapping is not committed yet
+    assert await mapped_mib(pooled) == [*range(9)]
+    await pooled.delete(2, 1)
+    assert await mapped_mib(pooled) == [0, 1, 2, 4, 5, 6, 7, 8]
+    assert (await pooled.pools.mapped_blocks(NAME, 3 * MIB)).first(3 * MIB) == 4 * MIB
+    await pooled.remove()
+
+
+async def test_old_contents_of_the_data_space_are_never_read(world: World, pooled: Pooled) -> None:
+    await pooled.write(pooled.legs[0], 0, OTHER * 256)
+    await pooled.pools.ensure_pool(NAME, pooled.table(), new=True)
+    await pooled.pools.take_step(NAME, PoolStep(1, StepKind.CREATE), "")
+    device = await pooled.thin(1)
+    assert await world.read(device, 0, MIB) == bytes(MIB)
+    await world.write(device, len(BLOCK), BLOCK)
+    assert await world.read(device, 0, MIB) == (bytes(len(BLOCK)) + BLOCK).ljust(MIB, b"\0")
+
+
 async def test_lost_metadata_is_reported(world: World, pooled: Pooled) -> None:
     await pooled.pooled()
     await pooled.remove()

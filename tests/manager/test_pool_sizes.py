@@ -29,7 +29,7 @@ TREE_SHARE = TIB // (67 * MIB)
 
 
 class PlayedPool:
-    def __init__(self, size_bytes: int, *, thin: bool) -> None:
+    def __init__(self, size_bytes: int, *, thin: bool, unzeroed: bool = False) -> None:
         self.volume = Volume(
             id=VolumeId("a" * 24),
             name="v",
@@ -39,17 +39,20 @@ class PlayedPool:
             state=VolumeState.AVAILABLE,
             segments=(),
             pool=Pool(
-                device=0, last=1, snapshots=() if thin else (Snapshot(1, "s", size_bytes, 0),)
+                device=0,
+                last=1,
+                unzeroed=unzeroed,
+                snapshots=() if thin else (Snapshot(1, "s", size_bytes, 0),),
             ),
         )
         self.recent_bytes = 0
         self.used_bytes = 0 if thin else size_bytes
         self.metadata_used_bytes = 2 * MIB + self.used_bytes // TREE_SHARE
         if thin:
-            self.extend(pools.thin_space(pools.thin_data_bytes(size_bytes)))
+            self.extend(pools.thin_space(pools.thin_data_bytes(size_bytes, zeroed=not unzeroed)))
         else:
             self.extend(PoolSpace(0, size_bytes))
-            self.extend(pools.first_snapshot_space(size_bytes))
+            self.extend(pools.first_snapshot_spaces(self.volume)[0])
 
     def extend(self, space: PoolSpace) -> None:
         most_bytes = Policy().segment_max_bytes
@@ -91,7 +94,10 @@ class PlayedPool:
             if extension is None:
                 self.used_bytes += min(max(MIB, free_bytes // 32), free_bytes)
                 continue
-            ready_s = REACTION_S + extension.total_bytes / RATE_BYTES_S
+            zeroed_bytes = (
+                extension.total_bytes if pools.is_zeroed(self.volume) else extension.metadata_bytes
+            )
+            ready_s = REACTION_S + zeroed_bytes / RATE_BYTES_S
             if ready_s > free_bytes / rate_bytes_s:
                 waits_s.append(ready_s - free_bytes / rate_bytes_s)
             self.used_bytes += min(int(ready_s * rate_bytes_s), free_bytes)
@@ -125,6 +131,18 @@ def test_idle_pool_grows_only_until_it_has_space_for_a_snapshot(size_bytes: int)
         assert not snapshot_obstacle(pool.report(), size_bytes)
     assert len(thin.volume.segments) == 1
     assert thick.space.data_bytes - size_bytes <= min(size_bytes // 5, 32 * GIB)
+
+
+@pytest.mark.parametrize("thin", [True, False], ids=["thin", "snapshot"])
+@pytest.mark.parametrize("size_bytes", [200 * GIB, 16 * TIB], ids=["200G", "16T"])
+def test_fast_writer_waits_only_for_the_first_steps_of_an_unzeroed_pool(
+    size_bytes: int, thin: bool
+) -> None:
+    pool = PlayedPool(size_bytes, thin=thin, unzeroed=True)
+    waits_s = pool.fill(GIB)
+    assert len(waits_s) <= 5
+    assert max(waits_s, default=0) <= REACTION_S
+    assert len(pool.volume.segments) <= POOL_SEGMENTS_MAX * 2 // 3
 
 
 def test_burst_allocates_no_more_than_the_volume_can_use() -> None:

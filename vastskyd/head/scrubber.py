@@ -21,14 +21,17 @@ from vastskyd.head.planning.layouts.contract import ComparableSegment
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.head.planning.refused_writes import is_current, reaches
+from vastskyd.head.pool_scrub import MappedSpace, Scope
+from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.segment_layout import GUARD_BYTES, guarded_length
-from vastskyd.model.state.desired_state import HeadDesiredState, SegmentSpec
+from vastskyd.model.state.desired_state import HeadDesiredState, SegmentSpec, VolumeSpec
 from vastskyd.model.state.reported_state import ScrubState, ScrubStatus, VolumeStatus
-from vastskyd.model.units import KIB, MIB, format_size
+from vastskyd.model.units import KIB, MIB, align_down, format_size
 from vastskyd.ports.host import Clock
 from vastskyd.ports.md import Md, MemberState
+from vastskyd.ports.thin_pools import ThinPools
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -39,12 +42,14 @@ _HOLD_MAX_S = 10.0
 _LOOK_S = 1.0
 
 _Key = tuple[VolumeId, int]
+_Run = tuple[PoolName, int]
 
 
 @dataclass
 class _Scrub:
     status: ScrubStatus
     segment: ComparableSegment
+    scope: Scope
     rewrite_parity: bool
     task: asyncio.Task[None] | None = None
 
@@ -59,11 +64,13 @@ class Scrubber:
     is called when a scrub has ended.
     """
 
-    def __init__(self, md: Md, clock: Clock, changed: Callable[[], None]) -> None:
+    def __init__(self, md: Md, pools: ThinPools, clock: Clock, changed: Callable[[], None]) -> None:
         self._md = md
+        self._pools = pools
         self._clock = clock
         self._changed = changed
         self._scrubs: dict[_Key, _Scrub] = {}
+        self._spaces: dict[_Run, MappedSpace] = {}
         self._ending: dict[str, asyncio.Task[None]] = {}
         # Arrays that were checked for a bad block log, which an older vastskyd may have given them.
         self._checked_for_logs: set[str] = set()
@@ -110,11 +117,13 @@ class Scrubber:
         for key, scrub in list(self._scrubs.items()):
             if key not in orders or orders[key][1].scrub != scrub.status.order:
                 self._withdraw(self._scrubs.pop(key))
+        runs = {_run_of(*order) for order in orders.values()}
+        self._spaces = {run: space for run, space in self._spaces.items() if run in runs}
         for key, (volume, segment) in orders.items():
             layout = SEGMENT_LAYOUTS[volume.layout_of(segment)]
             found = layout.comparable(volume, segment, observed)
             if key not in self._scrubs and found is not None and found.array not in self._ending:
-                self._begin(key, segment, found)
+                self._begin(volume, segment, found)
         self._hold(desired, observed)
         self._end_bad_block_logs(
             {array.device for array in observed.arrays.values() if array.running}
@@ -160,9 +169,11 @@ class Scrubber:
         scrub = self._scrubs.get(key)
         return scrub is not None and scrub.task is not None and not scrub.task.done()
 
-    def _begin(self, key: _Key, spec: SegmentSpec, segment: ComparableSegment) -> None:
+    def _begin(self, volume: VolumeSpec, spec: SegmentSpec, segment: ComparableSegment) -> None:
+        key, run = (volume.id, spec.index), _run_of(volume, spec)
+        scope = Scope(volume, spec, self._spaces.setdefault(run, MappedSpace(self._pools, run[0])))
         status = ScrubStatus(order=spec.scrub, state=ScrubState.RUNNING)
-        scrub = _Scrub(status, segment, spec.rewrite_parity and segment.parity is not None)
+        scrub = _Scrub(status, segment, scope, spec.rewrite_parity and segment.parity is not None)
         scrub.task = asyncio.create_task(self._run(key, scrub), name=f"scrub {key[0]}")
         self._scrubs[key] = scrub
 
@@ -200,7 +211,8 @@ class Scrubber:
                 counter = "repaired_bytes" if scrub.rewrite_parity else "undecided_bytes"
                 scrub.update(**{counter: mismatch_bytes})
             elif mismatch_bytes:
-                log.warning("%s: its copies differ; searching for the differences", where)
+                if not scrub.scope.is_partial:
+                    log.warning("%s: its copies differ; searching for the differences", where)
                 async with self._comparing:
                     await self._compare(scrub)
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
@@ -238,25 +250,37 @@ class Scrubber:
     # --- finding and repairing differences ------------------------------------------------
 
     async def _compare(self, scrub: _Scrub) -> None:
-        segment = scrub.segment
+        segment, offset = scrub.segment, 0
         whole = format_size(segment.length_bytes)
-        for offset in range(0, segment.length_bytes, REGION_BYTES):
+        doing = "comparing the blocks in use" if scrub.scope.is_partial else "its copies differ"
+        while (offset := await self._next_region(scrub, offset)) < segment.length_bytes:
             scrub.update(
                 done_bytes=segment.length_bytes,
-                message=f"its copies differ: {format_size(offset)} of {whole} searched",
+                message=f"{doing}: {format_size(offset)} of {whole} searched",
             )
             length = min(REGION_BYTES, segment.length_bytes - offset)
-            suspects = differences(await self._read(segment, offset, length))
+            suspects = await self._differences(scrub, offset, length)
             if suspects:
                 first = suspects[0].offset_bytes
                 end = suspects[-1].offset_bytes + BLOCK_BYTES
                 await self._compare_held(scrub, offset + first, end - first)
             await self._clock.sleep(length / KIB / self._rate_kib_s)
+            offset += length
 
-    async def _read(self, segment: ComparableSegment, offset: int, length: int) -> list[bytes]:
-        return await asyncio.gather(
-            *(self._md.read_leg(leg, GUARD_BYTES + offset, length) for _, leg in segment.legs)
+    async def _next_region(self, scrub: _Scrub, offset: int) -> int:
+        while True:
+            try:
+                return align_down(await scrub.scope.first(offset), REGION_BYTES)
+            except BusyError as error:
+                scrub.update(message=error.message)
+                await self._clock.sleep(_LOOK_S)
+
+    async def _differences(self, scrub: _Scrub, offset: int, length: int) -> tuple[Difference, ...]:
+        copies = await asyncio.gather(
+            *(self._md.read_leg(leg, GUARD_BYTES + offset, length) for _, leg in scrub.segment.legs)
         )
+        found = differences(copies)
+        return tuple(each for each in found if scrub.scope.has(offset + each.offset_bytes))
 
     async def _compare_held(self, scrub: _Scrub, offset: int, length: int) -> None:
         """Compares a range again while writes to it are held, and repairs it.
@@ -266,7 +290,7 @@ class Scrubber:
         try:
             async with asyncio.timeout(_HOLD_MAX_S):
                 await self._md.hold_writes(scrub.segment.array, GUARD_BYTES + offset, length)
-                found = differences(await self._read(scrub.segment, offset, length))
+                found = await self._differences(scrub, offset, length)
                 await self._require_in_sync(scrub.segment)
                 await self._repair(scrub.segment, offset, found)
         except TimeoutError as error:
@@ -305,6 +329,12 @@ class Scrubber:
                 error = as_vastsky_error(f"release writes to {array}", raised)
                 log.warning("%s: writes to a part of it are still held: %s", array, error.message)
             await self._clock.sleep(_LOOK_S)
+
+
+def _run_of(volume: VolumeSpec, segment: SegmentSpec) -> _Run:
+    """Identifies the scrub of a whole volume, which requests its segments with consecutive numbers.
+    A repeated request counts as another scrub."""
+    return PoolName(volume.id, volume.epoch), segment.scrub - segment.index
 
 
 def _count(scrub: _Scrub, offset: int, found: tuple[Difference, ...]) -> None:

@@ -107,7 +107,7 @@ class HeadRole:
         self._observer = Observer(kernel, clock)
         self._monitor = LegMonitor(leg_timeout_s)
         self._resyncs = ResyncCounters(kernel.dm)
-        self._scrubber = Scrubber(kernel.md, clock, changed)
+        self._scrubber = Scrubber(kernel.md, kernel.pools, clock, changed)
         self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._unsettle)
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)

@@ -1,5 +1,6 @@
 """Defines the interface to device-mapper's thin pools."""
 
+import re
 from typing import Protocol
 
 import msgspec
@@ -7,9 +8,13 @@ import msgspec
 from vastskyd.model.api.views import ChangedRange
 from vastskyd.model.cluster.pools import PoolCondition, PoolStep
 from vastskyd.model.device_names import PoolName
+from vastskyd.model.units import TIB
 from vastskyd.ports.devicemapper import LinearTarget
 
 SNAPSHOT_TIMES_MAX = 16
+MAPPED_WINDOW_BYTES = 4 * TIB
+"""Limits the bitmap of MappedBlocks to 8 MiB."""
+_NONZERO = re.compile(rb"[^\0]")
 
 
 class PoolTable(msgspec.Struct, frozen=True):
@@ -43,6 +48,36 @@ class PoolUsage(msgspec.Struct, frozen=True):
 
     volume_bytes: int
     snapshot_bytes: int
+
+
+class MappedBlocks(msgspec.Struct, frozen=True):
+    """Which blocks any thin device maps, in MAPPED_WINDOW_BYTES of a pool's data space from
+    `offset_bytes`. The bitmap starts with the lowest bit, and lacks trailing zeros."""
+
+    offset_bytes: int
+    block_bytes: int
+    bitmap: bytes
+
+    def covers(self, offset_bytes: int) -> bool:
+        return 0 <= offset_bytes - self.offset_bytes < MAPPED_WINDOW_BYTES
+
+    def has(self, offset_bytes: int) -> bool:
+        index, bit = divmod((offset_bytes - self.offset_bytes) // self.block_bytes, 8)
+        return index < len(self.bitmap) and bool(self.bitmap[index] >> bit & 1)
+
+    def first(self, offset_bytes: int) -> int:
+        """Returns the first mapped offset from this one on, or else the end of the window.
+
+        >>> [MappedBlocks(100, 10, bytes([2, 0, 8])).first(at) for at in (100, 115, 120)]
+        [110, 115, 290]
+        """
+        while not self.has(offset_bytes):
+            block = (offset_bytes - self.offset_bytes) // self.block_bytes + 1
+            found = _NONZERO.search(self.bitmap, block // 8)
+            if found is None:
+                return self.offset_bytes + MAPPED_WINDOW_BYTES
+            offset_bytes = self.offset_bytes + max(block, 8 * found.start()) * self.block_bytes
+        return offset_bytes
 
 
 class ThinPools(Protocol):
@@ -103,6 +138,10 @@ class ThinPools(Protocol):
         writes are included. Waits for another comparison in the same pool, and raises BusyError if
         that takes too long.
         """
+
+    async def mapped_blocks(self, name: PoolName, offset_bytes: int) -> MappedBlocks:
+        """Returns the blocks in use from this offset of the data space, including those of all
+        acknowledged writes. Gives way to `changed_ranges` by raising BusyError."""
 
     async def ensure_thin(
         self, name: str, uuid: str, pool: PoolName, device: int, size_bytes: int, *, writable: bool

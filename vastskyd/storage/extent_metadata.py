@@ -10,6 +10,7 @@ from vastskyd.model.ondisk.disk_metadata import (
     MIRROR_FEATURE,
     PARITY_FEATURE,
     POOL_FEATURE,
+    UNZEROED_POOL_FEATURE,
     ZEROED_MAX,
     DiskDescription,
     ExtentRecord,
@@ -50,6 +51,9 @@ def with_extents(description: DiskDescription, extents: Iterable[ExtentRecord]) 
     """
     ordered = tuple(sorted(extents, key=lambda record: record.offset_bytes))
     features = set(description.required_features) - {MIRROR_FEATURE, PARITY_FEATURE, POOL_FEATURE}
+    features.discard(UNZEROED_POOL_FEATURE)
+    if any(record.pool and record.pool.unzeroed for record in ordered):
+        features.add(UNZEROED_POOL_FEATURE)
     if any(record.layout is Layout.MIRROR for record in ordered):
         features.add(MIRROR_FEATURE)
     if any(record.volume_layout or record.segment_copies for record in ordered):

@@ -38,7 +38,7 @@ from vastskyd.head.planning.observed import (
     ObservedSegment,
     kernel_name,
 )
-from vastskyd.head.planning.pools import first_bytes, plan_pool, pool_table, report_of
+from vastskyd.head.planning.pools import first_bytes, plain_bytes, plan_pool, pool_table, report_of
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, VolumeDeviceName, volume_dm_name
@@ -356,7 +356,7 @@ def _expose(draft: Draft, segments: list[ObservedSegment]) -> None:
     if spec.pool is not None and (is_used or spec.pool.clones or spec.pool.backup):
         is_plain = plan_pool(draft, spec.pool, table)
     if is_plain and spec.exposed:
-        _map(draft, first_bytes(table.space, spec.size_bytes))
+        _map(draft, first_bytes(table.space, plain_bytes(spec)))
 
 
 def _map(draft: Draft, parts: tuple[LinearTarget, ...]) -> None:

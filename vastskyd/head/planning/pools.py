@@ -4,6 +4,8 @@ The pool's data space is the volume's segments in order, without the parts that 
 So a volume that gets a pool finds its data where it was.
 """
 
+from itertools import takewhile
+
 from vastskyd.head.planning.actions import (
     DeviceAction,
     MapThinVolume,
@@ -54,6 +56,14 @@ def first_bytes(targets: tuple[LinearTarget, ...], size_bytes: int) -> tuple[Lin
     return byte_range(targets, 0, size_bytes)
 
 
+def plain_bytes(spec: VolumeSpec) -> int:
+    """Returns how much of the volume is stored in place, in the segments from before its pool. It
+    may have grown since, but later segments hold old disk contents until the pool has written them.
+    """
+    before = takewhile(lambda segment: not segment.map_bytes, spec.segments)
+    return min(spec.size_bytes, sum(segment.length_bytes for segment in before))
+
+
 def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
     """Plans the pool and its thin devices. Returns whether the volume's device must stay directly
     on its segments, because it is in use and the pool is not recorded yet."""
@@ -64,7 +74,7 @@ def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
     if seen is None or not seen.made:
         is_new = PoolStep(number=1, kind=StepKind.CREATE) in pool.steps
         if not pool.mapped:
-            draft.actions.append(WriteMetadata(name, table, spec.size_bytes))
+            draft.actions.append(WriteMetadata(name, table, plain_bytes(spec)))
         draft.actions.append(MakePool(name, table, is_new))
     elif seen.status.condition is PoolCondition.DAMAGED:
         draft.wait("its thin metadata is damaged")

@@ -12,14 +12,15 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import IO
 
-from vastskyd.kernel import sysfs
-from vastskyd.kernel.devicemapper import active_table, pool_steps, timeouts
+from vastskyd.kernel import direct_io, sysfs
+from vastskyd.kernel.devicemapper import active_table, pool_mappings, pool_steps, timeouts
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.api.changed_ranges import RangeCollector
 from vastskyd.model.api.views import ChangedRange
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError
+from vastskyd.ports.thin_pools import MappedBlocks
 
 # thin_delta reads all mappings of both devices, up to many GiB, so only a stall is a timeout.
 STALL_TIMEOUT_S = 80.0
@@ -34,21 +35,39 @@ _RANGE = re.compile(rb'\s*<(\w+) begin="(\d+)" length="(\d+)"/>')
 
 _compared: set[PoolName] = set()
 _ended = threading.Condition()
+_scans: dict[PoolName, threading.Event] = {}  # set to interrupt `mapped_blocks`
 _processes: dict[PoolName, subprocess.Popen[bytes]] = {}
 
 
 def find(name: PoolName, device: int, since: int | None) -> tuple[ChangedRange, ...]:
     """Returns where the device differs from `since`, or without `since` its mapped ranges:
     the ranges in which it equals itself."""
-    active_table.own(name.dm_name(), name.dm_uuid())
-    below = active_table.own(name.dm_name("map"), name.dm_uuid("map"))
     other = device if since is None else since
     argv = (
         "thin_delta", "--metadata-snap", "--thin1", str(other), "--thin2", str(device),
-        f"/dev/dm-{below.minor}",
+        _metadata_device(name),
     )  # fmt: skip
     with _exclusive(name), _metadata_snapshot(name):
         return _run(name, argv, _SAME if since is None else _DIFFERENT)
+
+
+def mapped_blocks(name: PoolName, offset_bytes: int) -> MappedBlocks:
+    """Returns the blocks that any device maps. Only a scrub asks, which can try again, so a
+    comparison interrupts it."""
+    device, interrupted = _metadata_device(name), threading.Event()
+
+    def read(offset: int, length: int) -> bytes:
+        if interrupted.is_set():
+            raise _busy(name)
+        return direct_io.read(device, offset, length)
+
+    with _exclusive(name, interrupted), _metadata_snapshot(name):
+        return pool_mappings.mapped_blocks(read, offset_bytes)
+
+
+def _metadata_device(name: PoolName) -> str:
+    active_table.own(name.dm_name(), name.dm_uuid())
+    return f"/dev/dm-{active_table.own(name.dm_name('map'), name.dm_uuid('map')).minor}"
 
 
 def stop(name: PoolName) -> None:
@@ -56,23 +75,37 @@ def stop(name: PoolName) -> None:
     with _ended:
         if (process := _processes.get(name)) is not None:
             process.kill()
+        if (scan := _scans.get(name)) is not None:
+            scan.set()
+        if process or scan:
             _ended.wait_for(lambda: name not in _compared, pool_steps.WRITES_TIMEOUT_S)
 
 
+def _busy(name: PoolName) -> BusyError:
+    return BusyError(
+        f"the snapshots in {name.dm_name()} are being compared by another request",
+        hint="try again in a minute",
+    )
+
+
 @contextmanager
-def _exclusive(name: PoolName) -> Iterator[None]:
+def _exclusive(name: PoolName, interrupted: threading.Event | None = None) -> Iterator[None]:
+    """Waits for the pool's turn. A caller with `interrupted` does not wait, and the event is set
+    when another caller does."""
     with _ended:
-        if not _ended.wait_for(lambda: name not in _compared, WAIT_TIMEOUT_S):
-            raise BusyError(
-                f"the snapshots in {name.dm_name()} are being compared by another request",
-                hint="try again in a minute",
-            )
+        if name in _scans:
+            _scans[name].set()
+        if not _ended.wait_for(lambda: name not in _compared, 0 if interrupted else WAIT_TIMEOUT_S):
+            raise _busy(name)
         _compared.add(name)
+        if interrupted:
+            _scans[name] = interrupted
     try:
         yield
     finally:
         with _ended:
             _compared.discard(name)
+            _scans.pop(name, None)
             _ended.notify_all()
 
 

@@ -22,13 +22,13 @@ _POOL = "thin-pool"
 _THIN = "thin"
 _STATUS_WORDS = 5
 _CONDITIONS = {"rw": PoolCondition.WRITABLE, "out_of_data_space": PoolCondition.FULL}
-_METADATA_BLOCK_BYTES = 4096  # THIN_METADATA_BLOCK_SIZE in drivers/md/dm-thin-metadata.h
+METADATA_BLOCK_BYTES = 4096  # THIN_METADATA_BLOCK_SIZE in drivers/md/dm-thin-metadata.h
 _SUPERBLOCK = struct.Struct("<QIIQ")
 _FLAGS_OFFSET_BYTES = 4
 _NEEDS_CHECK = 1
 _MAGIC_OFFSET_BYTES = 32
 _MAGIC = 27022010
-_GUARD_BYTES = POOL_BLOCK_BYTES
+GUARD_BYTES = POOL_BLOCK_BYTES
 _GUARD_DEVICE = (1 << 24) - 1  # the highest device id (MAX_DEV_ID)
 _LOW_SHARE = 10
 _LOW_MAX_BYTES = 4 * GIB
@@ -58,7 +58,7 @@ class PoolState(msgspec.Struct, frozen=True):
 
 def space(ranges: tuple[tuple[str, int, int], ...]) -> tuple[Target, ...]:
     """Returns the table of the data device. The ranges are as for tables.linear."""
-    guard = tables.sectors(_GUARD_BYTES)
+    guard = tables.sectors(GUARD_BYTES)
     behind = [
         Target(guard + part.start_sectors, part.length_sectors, part.kind, part.parameters)
         for part in tables.linear(ranges)
@@ -68,11 +68,17 @@ def space(ranges: tuple[tuple[str, int, int], ...]) -> tuple[Target, ...]:
 
 def pool(metadata_number: str, space_number: str, space_bytes: int) -> tuple[Target, ...]:
     """Returns the table of a pool that zeroes new blocks. Discards are not passed down, because
-    the legs would then differ."""
+    the legs would then differ.
+
+    The data space may hold old disk contents. In drivers/md/dm-thin.c, a new block is mapped only
+    after all of it was zeroed, copied or overwritten (schedule_zero, schedule_copy), and mappings
+    are committed only after a flush of the data (metadata_pre_commit_callback). Unmapped blocks
+    read as zeros (provision_block).
+    """
     low = low_water_bytes(space_bytes) // POOL_BLOCK_BYTES
     block = tables.sectors(POOL_BLOCK_BYTES)
     parameters = f"{metadata_number} {space_number} {block} {low} 1 no_discard_passdown"
-    return (Target(0, tables.sectors(_GUARD_BYTES + space_bytes), _POOL, parameters),)
+    return (Target(0, tables.sectors(GUARD_BYTES + space_bytes), _POOL, parameters),)
 
 
 def thin(pool_number: str, device: int, size_bytes: int) -> tuple[Target, ...]:
@@ -107,10 +113,10 @@ def read_pool_status(status: tuple[Target, ...]) -> PoolState:
     return PoolState(
         condition,
         int(words[0]),
-        size * POOL_BLOCK_BYTES - _GUARD_BYTES,
-        used * POOL_BLOCK_BYTES - _GUARD_BYTES,
-        map_size * _METADATA_BLOCK_BYTES,
-        map_used * _METADATA_BLOCK_BYTES,
+        size * POOL_BLOCK_BYTES - GUARD_BYTES,
+        used * POOL_BLOCK_BYTES - GUARD_BYTES,
+        map_size * METADATA_BLOCK_BYTES,
+        map_used * METADATA_BLOCK_BYTES,
         words[3] != "-",
     )
 
@@ -125,7 +131,7 @@ def last_step(superblock: bytes) -> int:
 def uses_all_metadata(state: PoolState, device_bytes: int) -> bool:
     """Returns whether the pool uses its whole metadata device, as far as the kernel can. It reads
     the device's length only when it is resumed."""
-    whole_bytes = device_bytes // _METADATA_BLOCK_BYTES * _METADATA_BLOCK_BYTES
+    whole_bytes = device_bytes // METADATA_BLOCK_BYTES * METADATA_BLOCK_BYTES
     return state.map_size_bytes >= min(whole_bytes, METADATA_MAX_BYTES)
 
 
@@ -151,8 +157,8 @@ def _document(volume: str, space_bytes: int) -> str:
     return (
         f'<superblock uuid="" time="0" transaction="0" version="2"'
         f' data_block_size="{tables.sectors(POOL_BLOCK_BYTES)}"'
-        f' nr_data_blocks="{(_GUARD_BYTES + space_bytes) // POOL_BLOCK_BYTES}">\n'
-        f"{volume}{_device(_GUARD_DEVICE, [(0, _GUARD_BYTES)], 0)}</superblock>\n"
+        f' nr_data_blocks="{(GUARD_BYTES + space_bytes) // POOL_BLOCK_BYTES}">\n'
+        f"{volume}{_device(_GUARD_DEVICE, [(0, GUARD_BYTES)], 0)}</superblock>\n"
     )
 
 

@@ -34,7 +34,13 @@ from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundError
 from vastskyd.ports.devicemapper import LinearTarget
-from vastskyd.ports.thin_pools import SNAPSHOT_TIMES_MAX, PoolStatus, PoolTable, PoolUsage
+from vastskyd.ports.thin_pools import (
+    SNAPSHOT_TIMES_MAX,
+    MappedBlocks,
+    PoolStatus,
+    PoolTable,
+    PoolUsage,
+)
 
 T = TypeVar("T")
 
@@ -194,6 +200,12 @@ class LinuxThinPools:
             start = partial(self.changed_ranges, name, device)
             known[device] = await self._in_background(what, (name, device), start)
         return known[device]
+
+    async def mapped_blocks(self, name: PoolName, offset_bytes: int) -> MappedBlocks:
+        act = partial(pool_changes.mapped_blocks, name, offset_bytes)
+        return await self._dm.ask(
+            f"find the blocks in use in {name.dm_name()}", act, TOOL_TIMEOUT_S
+        )
 
     async def ensure_thin(
         self, name: str, uuid: str, pool: PoolName, device: int, size_bytes: int, *, writable: bool

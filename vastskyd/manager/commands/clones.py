@@ -27,6 +27,7 @@ from vastskyd.manager.state.pools import (
     is_thin,
     missing_space,
     pool_report,
+    supports_unzeroed,
     thin_space,
 )
 from vastskyd.manager.state.sector_sizes import sector_bytes
@@ -71,7 +72,9 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     space = PoolSpace(0, size_bytes)
     if is_thin(source) and _supports_thin_clones(context, source):
         space = _thin_space(context, source, size_bytes)
-        clone = msgspec.structs.replace(clone, pool=Pool(device=0, last=0, mapped=True))
+        unzeroed = pool.unzeroed or supports_unzeroed(context, ())
+        own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed)
+        clone = msgspec.structs.replace(clone, pool=own)
     pool = with_clone(pool, pool.device if snapshot is None else snapshot.device, clone, space)
     context.records.put(msgspec.structs.replace(source, pool=pool))
     disk = source_disk(source.id, pool.last)

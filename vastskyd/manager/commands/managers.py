@@ -27,6 +27,9 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     older = [node for node in reported if not context.node_status[node].knows_parity]
     if older and has_parity_volumes(context):
         raise older_release(older, "managing volumes with parity")
+    older = [node for node in reported if not context.node_status[node].knows_unzeroed_pools]
+    if older and any(each.pool and each.pool.unzeroed for each in context.records.volumes.values()):
+        raise older_release(older, "managing this cluster's thin pools")
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
         if is_same:

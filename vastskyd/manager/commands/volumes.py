@@ -84,7 +84,8 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         check_pools(context, "a thin volume")
     policy = placement_policy(context, copies, layout)
     place = place_widest if request.auto_legs else place_new
-    placed, metadata_bytes = place(context, request.size_bytes, policy, thin=request.thin)
+    pool = new_pool(context, request.standby) if request.thin else None
+    placed, metadata_bytes = place(context, request.size_bytes, policy, pool)
     volume = Volume(
         id=new_volume_id(context),
         name=name,
@@ -97,7 +98,7 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         created_s=context.wall_s,
         sector_bytes=common_sector_bytes(context, placed),
         transport=transport,
-        pool=new_pool() if request.thin else None,
+        pool=pool,
         auto_legs=request.auto_legs,
     )
     volume, segments = new_segments(context, volume, placed, metadata_bytes)
@@ -224,6 +225,8 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
     status = context.node_status[head.id]
     if uses_parity(volume):
         check_raid456(context, head.id)
+    if status.report is not None and not status.knows_pool_of(volume):
+        raise older_release([head.id], f"the thin pool of volume {volume.name}")
     if status.report is not None and not status.knows_layouts_of(volume):
         is_parity = volume.journals and status.knows(volume.layout)
         raise older_release([head.id], "parity" if is_parity else f"layout {volume.layout}")

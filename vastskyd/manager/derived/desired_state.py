@@ -8,7 +8,7 @@ from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import has_rebooted, is_readable, may_have_suspects
 from vastskyd.manager.state.node_status import was_exported
-from vastskyd.manager.state.pools import holds_pool, previous_versions
+from vastskyd.manager.state.pools import holds_pool, pool_segments, previous_versions
 from vastskyd.manager.state.stores import object_service
 from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
@@ -34,6 +34,7 @@ from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.volume_settings import settings_of
 from vastskyd.model.device_names import export_name
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import (
     CandidateMessage,
     CloneExtentSpec,
@@ -119,6 +120,7 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
         transport=transport,
         sector_bytes=0 if volume is None else _target_sector_bytes(volume, transport),
         in_pool=in_pool,
+        unwiped=_unwiped(extent, volume, segment, leg) if extent.wipe_first else (0, 0),
         recovery=_recovery_metadata(
             context,
             volume,
@@ -127,6 +129,23 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
             deleted=volume is None and extent.volume not in context.records.volumes,
         ),
     )
+
+
+def _unwiped(
+    extent: Extent, volume: Volume | None, segment: Segment | None, leg: Leg | None
+) -> tuple[int, int]:
+    """Returns the part of a new extent that is data space of an unzeroed pool. Segments from before
+    the pool are mapped as they are, and parity is valid only for zeros."""
+    if volume is None or segment is None or volume.pool is None or not volume.pool.unzeroed:
+        return 0, 0
+    if (
+        segment.parity
+        or leg not in segment.legs
+        or segment not in pool_segments(volume.all_segments())
+    ):
+        return 0, 0
+    end_bytes = extent.length_bytes - GUARD_BYTES
+    return end_bytes - (segment.length_bytes - segment.map_bytes), end_bytes
 
 
 def _is_looped_back(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> bool:

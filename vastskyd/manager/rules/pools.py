@@ -22,6 +22,7 @@ from vastskyd.manager.state.pools import (
     missing_space,
     pool_report,
     previous_versions,
+    supports_unzeroed,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -29,14 +30,15 @@ from vastskyd.model.cluster.pools import Pool, PoolStep, Snapshot, StepKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import BusyError, ConflictError, NoSpaceError
-from vastskyd.model.ids import VolumeId
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.units import format_size
 
 
-def new_pool() -> Pool:
+def new_pool(context: PlanningContext, standby: tuple[NodeId, ...]) -> Pool:
     """Returns the pool of a new thin volume, which starts as an empty thin device."""
-    return with_step(Pool(device=1, last=0, mapped=True), StepKind.CREATE, -1)
+    pool = Pool(device=1, last=0, mapped=True, unzeroed=supports_unzeroed(context, standby))
+    return with_step(pool, StepKind.CREATE, -1)
 
 
 def with_step(pool: Pool, kind: StepKind, device: int) -> Pool:
@@ -101,7 +103,10 @@ def with_changed_snapshot(volume: Volume, pool: Pool, changed: Snapshot) -> Volu
 def with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
     """Returns the volume with a new pool, whose segments are being prepared. Raises NoSpaceError if
     they do not fit."""
-    pool = Pool(device=0, last=0)
+    legs = (leg for segment in volume.stored_segments() for leg in segment.all_legs())
+    hosts = {context.node_of(leg.extent) for leg in legs} | set(volume.standby)
+    hosts.add(volume.attachment.head if volume.attachment else None)
+    pool = Pool(device=0, last=0, unzeroed=supports_unzeroed(context, hosts))
     volume = msgspec.structs.replace(volume, pool=pool)
     return with_extension(context, volume, first_extension(context, volume)), pool
 

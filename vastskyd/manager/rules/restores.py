@@ -46,10 +46,10 @@ def create_restored_volume(
     if context.records.volume_named(name) is not None:
         raise ExistsError(f"there is a volume {name} already", hint="choose another name")
     copies, layout = _geometry(context, original, task)
-    thin = original.thin and not older_hosts(context)
+    pool = new_pool(context, ()) if original.thin and not older_hosts(context) else None
     policy = placement_policy(context, copies, layout)
     try:
-        placed, metadata_bytes = place_widest(context, original.size_bytes, policy, thin=thin)
+        placed, metadata_bytes = place_widest(context, original.size_bytes, policy, pool)
     except NoSpaceError as error:
         fewer = "" if copies == 1 else f"restore it with fewer than {copies} copies: --copies"
         hint = "; or ".join(filter(None, (error.hint, fewer)))
@@ -67,7 +67,7 @@ def create_restored_volume(
         created_s=context.wall_s,
         sector_bytes=common_sector_bytes(context, placed),
         transport=context.records.the_cluster().transport,
-        pool=new_pool() if thin else None,
+        pool=pool,
         restoring=True,
     )
     volume, segments = new_segments(context, volume, placed, metadata_bytes)

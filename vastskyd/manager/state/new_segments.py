@@ -29,6 +29,7 @@ from vastskyd.manager.state.sector_sizes import can_hold, sector_bytes
 from vastskyd.manager.state.shortage import fewer_legs_hint
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import Parity, next_journal
+from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import Layout, Leg, LegState, Segment, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.units import align_down, align_up, format_above, format_size
@@ -155,14 +156,15 @@ def place_more(
 
 
 def place_new(
-    context: PlanningContext, size_bytes: int, policy: PlacementPolicy, *, thin: bool
+    context: PlanningContext, size_bytes: int, policy: PlacementPolicy, pool: Pool | None
 ) -> tuple[Placed, int]:
-    """Returns the segments of a new volume, and how much of them is thin metadata. A thin volume
-    starts smaller if the disks are short of space. Raises NoSpaceError."""
-    if not thin:
+    """Returns the segments of a new volume, and how much of them is thin metadata. A thin volume,
+    which has a `pool`, starts smaller if the disks are short of space. Raises NoSpaceError."""
+    if pool is None:
         return _place_anywhere(context, size_bytes, policy), 0
     check_thin_size(size_bytes, policy)
-    space, spaces = thin_space(thin_data_bytes(size_bytes)), [*context.free_spaces()]
+    zeroed = not pool.unzeroed or bool(policy.parity_legs)
+    space, spaces = thin_space(thin_data_bytes(size_bytes, zeroed=zeroed)), [*context.free_spaces()]
     while space.data_bytes > STEP_MIN_BYTES and not find_places(space.total_bytes, spaces, policy):
         space = thin_space(max(STEP_MIN_BYTES, align_down(space.data_bytes // 2)))
     try:
@@ -175,15 +177,15 @@ def place_new(
 
 
 def place_widest(
-    context: PlanningContext, size_bytes: int, policy: PlacementPolicy, *, thin: bool
+    context: PlanningContext, size_bytes: int, policy: PlacementPolicy, pool: Pool | None
 ) -> tuple[Placed, int]:
     """Like `place_new`, but a volume with parity gets fewer legs if some hosts lack the space."""
     try:
-        return place_new(context, size_bytes, policy, thin=thin)
+        return place_new(context, size_bytes, policy, pool)
     except NoSpaceError:
         for narrower in policy.narrower():
             with suppress(NoSpaceError):
-                return place_new(context, size_bytes, narrower, thin=thin)
+                return place_new(context, size_bytes, narrower, pool)
         raise
 
 

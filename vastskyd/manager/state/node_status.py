@@ -133,7 +133,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
         changing = any(segment.layout or segment.change for segment in volume.segments)
         if uses_parity(volume) and (self.lacks_raid456 or not self.knows_parity):
             return False
-        if volume.pool is not None and not self.knows_pools:
+        if not self.knows_pool_of(volume):
             return False
         if volume.pool is not None and volume.pool.thin_clones and not self.knows_thin_clones:
             return False
@@ -159,6 +159,15 @@ class NodeStatus(msgspec.Struct, frozen=True):
     def knows_pools(self) -> bool:
         """Whether the node's release supports thin pools, as a head and as a storage host."""
         return self.report is not None and self.report.pools
+
+    @property
+    def knows_unzeroed_pools(self) -> bool:
+        return self.report is not None and self.report.unzeroed_pools
+
+    def knows_pool_of(self, volume: Volume) -> bool:
+        if volume.pool is None:
+            return True
+        return self.knows_unzeroed_pools if volume.pool.unzeroed else self.knows_pools
 
     @property
     def knows_thin_clones(self) -> bool:

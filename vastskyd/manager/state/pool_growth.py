@@ -27,7 +27,7 @@ from vastskyd.manager.state.new_segments import Placed, segments_max, suitable
 from vastskyd.manager.state.placement import FreeSpace, find_places
 from vastskyd.manager.state.pools import (
     PoolSpace,
-    first_snapshot_space,
+    first_snapshot_spaces,
     metadata_for,
     metadata_left_bytes,
     missing_space,
@@ -83,14 +83,15 @@ def _is_usable(context: PlanningContext, leg: Leg) -> bool:
 
 def first_extension(context: PlanningContext, volume: Volume) -> Extension:
     """Returns the segments that a volume gets for its first snapshot. Raises NoSpaceError."""
-    space = first_snapshot_space(volume.size_bytes)
+    sizes = first_snapshot_spaces(volume)
+    space = sizes[-1]
     if space.metadata_bytes < 2 * tree_bytes(volume.size_bytes):
         raise NoSpaceError(
             f"volume {volume.name} is too large for snapshots: thin metadata is limited to"
             f" {format_size(METADATA_MAX_BYTES)}"
         )
     spaces = suitable(context, volume, context.free_spaces())
-    if found := _find(context, volume, [space], spaces, usable_copies(context, volume)):
+    if found := _find(context, volume, sizes, spaces, usable_copies(context, volume)):
         # A restart of a daemon or of the manager is no reason to start with fewer copies.
         restarting = [node for node in absent_nodes(context) if is_restarting(context, node)]
         if restarting and not found.is_complete(volume):

@@ -5,6 +5,7 @@ volume's segments, in order, is the pool's data space (model/cluster/pools.py).
 """
 
 import re
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from itertools import dropwhile
 
@@ -12,6 +13,7 @@ import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
     SNAPSHOTS_MAX,
@@ -31,6 +33,10 @@ _METADATA_SHARE = 2048
 _METADATA_BASE_BYTES = 16 * MIB
 _METADATA_FREE_SHARE = 4
 
+# Space that is not zeroed costs no writes, so such a pool starts with a share of its volume.
+_FIRST_SHARE = 8
+_THIN_FIRST_MAX_BYTES = GIB
+_SNAPSHOT_FIRST_MAX_BYTES = 20 * GIB  # more than is kept free for later snapshots
 # The threshold is larger than a step, so that what is free lasts while a step is zeroed.
 _THRESHOLD_SHARE = 10
 _STEP_SHARE = 12
@@ -85,9 +91,21 @@ def has_metadata(volume: Volume) -> bool:
     return any(segment.map_bytes for segment in volume.segments)
 
 
-def thin_data_bytes(size_bytes: int) -> int:
-    """Returns the data space that a new thin volume gets."""
-    return min(align_up(size_bytes), STEP_MIN_BYTES)
+def is_zeroed(volume: Volume) -> bool:
+    """Returns whether new data space of the volume's pool is zeroed before it is used. With parity
+    it is, because md updates a row's parity from its old contents."""
+    is_unzeroed = volume.pool is not None and volume.pool.unzeroed
+    return not is_unzeroed or bool(LAYOUTS[volume.layout].parity_legs)
+
+
+def thin_data_bytes(size_bytes: int, *, zeroed: bool) -> int:
+    """Returns the data space that a new thin volume gets if the disks allow it.
+
+    >>> [thin_data_bytes(size, zeroed=False) // MIB for size in (8 * MIB, 4 * GIB, 10_000 * GIB)]
+    [8, 512, 1024]
+    """
+    most_bytes = 0 if zeroed else _THIN_FIRST_MAX_BYTES
+    return min(align_up(size_bytes), _first_data_bytes(size_bytes, most_bytes))
 
 
 def thin_space(data_bytes: int) -> PoolSpace:
@@ -95,15 +113,15 @@ def thin_space(data_bytes: int) -> PoolSpace:
     return PoolSpace(_initial_metadata_bytes(data_bytes), data_bytes)
 
 
-def first_snapshot_space(size_bytes: int) -> PoolSpace:
-    """Returns the space that a volume of this size gets for its first snapshot.
+def first_snapshot_spaces(volume: Volume) -> list[PoolSpace]:
+    """Returns the space that a volume should get for its first snapshot, and the least."""
+    limits = (0 if is_zeroed(volume) else _SNAPSHOT_FIRST_MAX_BYTES, 0)
+    sizes = dict.fromkeys(_first_data_bytes(volume.size_bytes, each) for each in limits)
+    return [PoolSpace(_initial_metadata_bytes(volume.size_bytes + each), each) for each in sizes]
 
-    >>> space = first_snapshot_space(80 * GIB)
-    >>> space.metadata_bytes // MIB, space.data_bytes // MIB
-    (57, 32)
-    """
-    data_bytes = STEP_MIN_BYTES
-    return PoolSpace(_initial_metadata_bytes(size_bytes + data_bytes), data_bytes)
+
+def _first_data_bytes(size_bytes: int, most_bytes: int) -> int:
+    return align_up(max(STEP_MIN_BYTES, min(size_bytes // _FIRST_SHARE, most_bytes)))
 
 
 def _initial_metadata_bytes(data_bytes: int) -> int:
@@ -141,8 +159,9 @@ def _missing_data(volume: Volume, report: PoolReport) -> int:
     wanted_bytes = max(base_bytes // _THRESHOLD_SHARE, lead_bytes, 2 * reserve_bytes)
     if report.size_bytes - report.used_bytes >= min(wanted_bytes, 2 * most_bytes):
         return 0
-    step_bytes = max(base_bytes // _STEP_SHARE, lead_bytes, reserve_bytes)
-    step_bytes = min(step_bytes, most_bytes, _ZEROED_STEP_FACTOR * own_bytes)
+    step_bytes = min(max(base_bytes // _STEP_SHARE, lead_bytes, reserve_bytes), most_bytes)
+    if is_zeroed(volume):
+        step_bytes = min(step_bytes, _ZEROED_STEP_FACTOR * own_bytes)
     return align_up(max(STEP_MIN_BYTES, step_bytes))
 
 
@@ -213,6 +232,18 @@ def older_hosts(context: PlanningContext) -> list[NodeId]:
         for node in sorted(context.records.nodes)
         if status[node].online and not status[node].knows_pools
     ]
+
+
+def supports_unzeroed(context: PlanningContext, needed: Iterable[NodeId | None]) -> bool:
+    """Returns whether a new pool may be unzeroed. An offline host whose release is unknown counts
+    only if it is a manager or `needed`."""
+    required = {*needed, *context.records.the_cluster().managers}
+    statuses = ((node, context.node_status[node]) for node in context.records.nodes)
+    return all(
+        status.knows_unzeroed_pools
+        for node, status in statuses
+        if status.online or status.report is not None or node in required
+    )
 
 
 def pool_report(context: PlanningContext, volume: Volume) -> PoolReport | None:

@@ -131,7 +131,12 @@ class PoolCondition(StrEnum):
 class Pool(SparseRecord):
     """A volume's pool, as the manager records it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"pending": 2, "thin_clones": 2, "backups": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "pending": 2,
+        "thin_clones": 2,
+        "backups": 2,
+        "unzeroed": 2,
+    }
 
     device: int
     """The thin device that is the volume."""
@@ -151,6 +156,9 @@ class Pool(SparseRecord):
     """Additional data for the thin ones among `clones`."""
     backups: tuple[int, ...] = ()
     """The thin devices that backups read or compare with. They are not among `snapshots`."""
+    unzeroed: bool = False
+    """Data space without parity is not zeroed, so legs differ in unmapped blocks. Release 0.3.0
+    must not get such a pool: its scrub would report and repair those blocks."""
 
 
 class PoolFill(Protocol):

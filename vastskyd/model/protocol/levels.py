@@ -14,6 +14,7 @@ import msgspec
 from vastskyd.model.api.views import VolumeView
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord
@@ -63,6 +64,7 @@ _ALL_KNOWN_FROM: Final = max(
     *ADDED_LAYOUTS.values(), *(since for since, _ in ADDED_JOB_KINDS.values())
 )
 _PARITY_FROM: Final = ADDED_LAYOUTS[Layout.RAID5]
+_UNZEROED_FROM: Final = Pool.ADDED["unzeroed"]
 _PLAIN: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
@@ -104,6 +106,8 @@ def adapt(value: Any, level: int | None) -> Any:
     if isinstance(value, Record):
         if level is not None and level < _PARITY_FROM:
             value = _without_parity(value)
+        if level is not None and level < _UNZEROED_FROM:
+            _refuse_unzeroed_pool(value)
         is_plain = level and isinstance(value, VolumeView | ExtentRecord)
         return value if is_plain else _adapt_record(value, level)
     if isinstance(value, Layout) and level is not None and not _knows_layout(value, level):
@@ -137,6 +141,13 @@ def _without_parity(record: Record) -> Record:
         copies=record.parity_legs + 1,
         message="; ".join(filter(None, (record.message, note))),
     )
+
+
+def _refuse_unzeroed_pool(record: Record) -> None:
+    """Raises ConflictError for disk metadata from which an older manager would rebuild a pool
+    without its new fields."""
+    if isinstance(record, ExtentRecord) and record.pool is not None and record.pool.unzeroed:
+        raise _unknown("unzeroed pools")
 
 
 def _is_understood(value: Any, level: int) -> bool:

@@ -321,6 +321,7 @@ class NodeReportedState(SparseRecord):
         "pools": 1,
         "can_manage": 1,
         "thin_clones": 2,
+        "unzeroed_pools": 2,
         "mounts": 2,
         "backups": 2,
         "knows_backups": 2,
@@ -351,6 +352,8 @@ class NodeReportedState(SparseRecord):
     """Whether the node supports thin pools, which snapshots require."""
     thin_clones: bool = False
     """Whether the node supports thin clones of thin volumes."""
+    unzeroed_pools: bool = False
+    """Whether the node supports `Pool.unzeroed`, in all roles."""
     mounts: bool = False
     """Whether the node's release supports volumes that are served as mounts."""
     can_manage: bool | None = None

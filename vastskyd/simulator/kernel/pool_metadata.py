@@ -59,6 +59,10 @@ class UsedBlocks:
     def __len__(self) -> int:
         return self.identity - len(self.released) + len(self.others)
 
+    def bits(self) -> int:
+        kept = (1 << self.identity) - 1 - sum(1 << block for block in self.released)
+        return kept | sum(1 << block for block in self.others)
+
     def unused(self, size: int) -> Iterator[int]:
         yield from sorted(self.released - self.others)
         for block in count(self.identity):

@@ -16,7 +16,14 @@ from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind, snap
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
 from vastskyd.model.units import GRAIN_BYTES
-from vastskyd.ports.thin_pools import SNAPSHOT_TIMES_MAX, PoolStatus, PoolTable, PoolUsage
+from vastskyd.ports.thin_pools import (
+    MAPPED_WINDOW_BYTES,
+    SNAPSHOT_TIMES_MAX,
+    MappedBlocks,
+    PoolStatus,
+    PoolTable,
+    PoolUsage,
+)
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel import pool_metadata
 from vastskyd.simulator.kernel.blocks import (
@@ -181,6 +188,15 @@ class FakeThinPools(FakeDm):
 
     async def mapped_ranges(self, name: PoolName, device: int) -> tuple[ChangedRange, ...]:
         return await self.changed_ranges(name, device)
+
+    async def mapped_blocks(self, name: PoolName, offset_bytes: int) -> MappedBlocks:
+        async with self._door.step("pools.mapped_blocks"):
+            pool = self._pool(name)
+            await self._in_time(name, pool.commit())
+            bits = pool.metadata.used().bits() >> grains(offset_bytes)
+            bits &= (1 << grains(MAPPED_WINDOW_BYTES)) - 1
+            bitmap = bits.to_bytes(-(-bits.bit_length() // 8), "little")
+            return MappedBlocks(offset_bytes, GRAIN_BYTES, bitmap)
 
     async def ensure_thin(
         self, name: str, uuid: str, pool: PoolName, device: int, size_bytes: int, *, writable: bool

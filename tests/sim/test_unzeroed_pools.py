@@ -1,0 +1,352 @@
+"""Thin pools on disks that are full of old contents."""
+
+import asyncio
+import random
+from collections.abc import Collection
+from functools import partial
+
+import msgspec
+import pytest
+
+from tests.sim import shapes
+from tests.sim.cluster import APART, POLICY, SimCluster
+from tests.sim.test_cluster import simulate
+from tests.sim.test_pool_growth import attach_idle, attach_thin, overwrite
+from tests.sim.test_recover import lose, recover
+from tests.sim.test_scrub import all_equal, data, flip, scrub
+from tests.sim.test_snapshots import HEAD, OTHER, make
+from tests.tiers import long_except
+from vastskyd.head.pool_scrub import MappedSpace
+from vastskyd.manager.state.node_status import NodeStatus
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.errors import BusyError, ConflictError
+from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, UNZEROED_POOL_FEATURE
+from vastskyd.model.ondisk.disk_metadata_slots import choose
+from vastskyd.model.protocol.levels import adapt
+from vastskyd.model.units import MIB
+from vastskyd.node.agent import NodeAgent
+from vastskyd.simulator.kernel.md import FakeMd
+from vastskyd.simulator.kernel.pools import FakeThinPools
+
+OLD = 10**12
+"""Old contents are numbers from this one on, and differ everywhere."""
+
+
+def with_old_contents(cluster: SimCluster) -> SimCluster:
+    disks = [media for host in cluster.world.hosts.values() for media in host.media]
+    for number, media in enumerate(disks, start=1):
+        for grain in range(AREA_START_BYTES // MIB, media.size_bytes // MIB - 1):
+            media.data[grain] = number * OLD + grain
+    return cluster
+
+
+def used(seed: int = 71, disk_bytes: int = 512 * MIB) -> SimCluster:
+    return with_old_contents(SimCluster(seed, APART, disk_bytes=disk_bytes))
+
+
+def has_old_contents(cluster: SimCluster) -> bool:
+    return any(value >= OLD for legs in data(cluster) for leg in legs for value in leg.values())
+
+
+# --- old contents stay hidden -------------------------------------------------------------------
+
+
+async def read_everything(cluster: SimCluster, head: str, name: str = "v") -> None:
+    """Reads the volume and its snapshots, from which exports and backups are made."""
+    view, checker = await cluster.volume(name), cluster.checker
+    for number in range(view.size_bytes // MIB):
+        assert await checker.read(head, name, number)
+    for snapshot in view.snapshots:
+        await cluster.do(requests.AttachSnapshot(volume=name, snapshot=snapshot.name))
+        for number in range(snapshot.size_bytes // MIB):
+            assert await checker.snapshots.read(head, name, snapshot.name, number) < OLD
+        await cluster.do(requests.DetachSnapshot(volume=name, snapshot=snapshot.name))
+
+
+class Operations:
+    """What a user may do with the attached volume v."""
+
+    def __init__(self, cluster: SimCluster, rng: random.Random) -> None:
+        self.cluster, self.rng, self.head = cluster, rng, "n1"
+
+    def _grains(self) -> list[int]:
+        return self.rng.sample(range(self.cluster.state_of("v").size_bytes // MIB), 12)
+
+    async def write(self) -> None:
+        for number in self._grains():
+            assert await self.cluster.checker.write(self.head, "v", number)
+
+    async def snapshot(self) -> None:
+        await make(self.cluster, f"s{self.rng.randrange(10**6)}")
+
+    async def grow(self) -> None:
+        size_bytes = self.cluster.state_of("v").size_bytes + 8 * MIB
+        await self.cluster.do(requests.GrowVolume(volume="v", size_bytes=size_bytes))
+
+    async def clone(self) -> None:
+        job = await self.cluster.checker.snapshots.clone("v", "w", "n2")
+        await read_everything(self.cluster, "n2", "w")
+        assert (await self.cluster.job(job)).state is JobState.DONE
+        await read_everything(self.cluster, "n2", "w")
+        await self.cluster.detach("w")
+        await self.cluster.delete("w")
+        self.cluster.checker.forget("w")
+
+    async def change_layout(self) -> None:
+        layouts = {Layout.RAID1: 2, Layout.MIRROR: 2, Layout.LINEAR: 1, Layout.RAID5: 0}
+        del layouts[self.cluster.state_of("v").layout]
+        layout, copies = self.rng.choice([*layouts.items()])
+        await self.cluster.do(requests.SetLayout(volume="v", layout=layout, copies=copies), 900)
+
+    async def cut_power(self) -> None:
+        cluster = self.cluster
+        writes = [cluster.spawn(cluster.checker.write(self.head, "v", n)) for n in self._grains()]
+        await asyncio.sleep(self.rng.uniform(0, 0.02))
+        cluster.world.power_cut(self.head)
+        await asyncio.wait(writes)
+        cluster.power_on(self.head)
+        await cluster.until("it is back", 300, lambda: cluster.checker.read(self.head, "v", 0))
+        await cluster.until("its legs are in sync", 600, self._is_in_sync)
+
+    async def _is_in_sync(self) -> bool:
+        view = await self.cluster.volume("v")
+        return all(leg.state == "in-sync" for each in view.segments for leg in each.legs)
+
+    async def lose_database(self) -> None:
+        await lose(self.cluster)
+        await recover(self.cluster)
+
+
+@pytest.mark.parametrize("seed", long_except(range(12), 0, 1))
+def test_no_operation_exposes_old_contents(seed: int) -> None:
+    rng = random.Random(seed)
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=32 * MIB, thin=bool(seed % 2)))
+        await cluster.attach(head="n1")
+        await make(cluster)
+        assert has_old_contents(cluster)
+        operations = Operations(cluster, rng)
+        names = [name for name in vars(Operations) if not name.startswith("_")]
+        for name in rng.sample(names, len(names)):
+            cluster.world.log(name)
+            await getattr(operations, name)()
+            await read_everything(cluster, "n1")
+
+    policy = msgspec.structs.replace(POLICY, segment_max_bytes=64 * MIB)
+    options = {"disks": 1, "disk_bytes": 1024 * MIB, "policy": policy}
+    shapes.simulate(body, lambda: with_old_contents(shapes.converged(seed, 3, **options)))
+
+
+@pytest.mark.parametrize("change", ["growth", "layout"])
+def test_change_before_the_pool_is_first_used_exposes_nothing(change: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create()
+        await make(cluster)
+        if change == "growth":
+            await cluster.do(requests.GrowVolume(volume="v", size_bytes=96 * MIB))
+        else:
+            await cluster.do(requests.SetLayout(volume="v", layout=Layout.MIRROR))
+        await cluster.attach(head=HEAD)
+        assert has_old_contents(cluster)
+        await read_everything(cluster, HEAD)
+
+    simulate(body, used)
+
+
+def test_thick_volume_on_the_space_of_a_deleted_pool_reads_as_zeros() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 3)
+        assert has_old_contents(cluster)
+        await cluster.detach()
+        await cluster.delete()
+        await cluster.nothing_left()
+        await attach_idle(cluster, 3, 64 * MIB)
+        assert not has_old_contents(cluster)
+
+    simulate(body, used)
+
+
+def test_guards_and_thin_metadata_are_zeroed() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=200 * MIB, thin=True))
+        state, disks = cluster.state(), cluster.world.hosts.values()
+        media = {each.serial: each for host in disks for each in host.media}
+        for extent in state.extents.values():
+            segment = cluster.state_of("v").segments[extent.segment]
+            first, count = extent.offset_bytes // MIB, extent.length_bytes // MIB
+            held = media[state.disks[extent.disk].serial].data
+            old = [grain for grain in range(count) if held.get(first + grain)]
+            assert old == [*range(5 + segment.map_bytes // MIB, count - 1)]
+
+    simulate(body, used)
+
+
+def test_segments_with_parity_are_zeroed() -> None:
+    async def body(cluster: SimCluster) -> None:
+        request = requests.CreateVolume(name="v", size_bytes=200 * MIB, thin=True)
+        await cluster.do(msgspec.structs.replace(request, layout=Layout.RAID5))
+        await cluster.attach(head=HEAD)
+        await overwrite(cluster)
+        assert (await scrub(cluster)).message.startswith("no difference")
+
+    simulate(body, used)
+
+
+# --- scrubs -------------------------------------------------------------------------------------
+
+
+def place_of(cluster: SimCluster, number: int) -> tuple[int, int]:
+    """Returns the segment and the offset at which the volume's grain is stored."""
+    tag = cluster.checker.grain("v", number).acked
+    return next(
+        (index, grain * MIB)
+        for index, legs in enumerate(data(cluster))
+        for grain, value in legs[0].items()
+        if value == tag
+    )
+
+
+@pytest.mark.parametrize("thin", [True, False], ids=["thin", "snapshot"])
+def test_scrub_repairs_mapped_blocks_and_ignores_the_others(thin: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await (attach_thin if thin else attach_idle)(cluster, 3)
+        assert await cluster.checker.write(HEAD, "v", 0)
+        only_in_snapshot = place_of(cluster, 0)
+        await make(cluster)
+        await overwrite(cluster, 20)
+        await asyncio.sleep(15)  # the pool has committed, and the bitmaps are clean
+        assert not all_equal(cluster)
+        assert (await scrub(cluster)).message.startswith("no difference")
+        before, segments = data(cluster), cluster.state_of("v").segments
+        metadata = next((s.index, s.map_bytes - MIB) for s in segments if s.map_bytes)
+        for segment, offset in (only_in_snapshot, place_of(cluster, 19), metadata):
+            flip(cluster, segment, 1, offset + 5000)
+        message = (await scrub(cluster)).message
+        assert message == "12.0 KiB differed and were repaired from the majority"
+        assert [legs[1] for legs in data(cluster)][1:] == [legs[1] for legs in before][1:]
+
+    simulate(body, used)
+
+
+def test_scrub_reads_the_mappings_once_and_no_unmapped_region(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    calls: list[str] = []
+
+    def count(kind: type, name: str) -> None:
+        method = getattr(kind, name)
+        monkeypatch.setattr(kind, name, lambda *args: calls.append(name) or method(*args))
+
+    count(FakeThinPools, "mapped_blocks")
+    count(FakeMd, "read_leg")
+
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 2, 800 * MIB)
+        for written in (1, 2):
+            assert await cluster.checker.write(HEAD, "v", written)
+            calls.clear()
+            assert (await scrub(cluster)).message.startswith("no difference")
+            assert calls.count("mapped_blocks") == 1
+            assert calls.count("read_leg") <= 2 * (written + 17)  # with the thin metadata
+        segment, offset = place_of(cluster, 2)
+        flip(cluster, segment, 0, offset)
+        assert (await scrub(cluster)).message.startswith("4.0 KiB differ with no majority")
+
+    simulate(body, used)
+
+
+def test_scrub_waits_while_the_mappings_are_busy(monkeypatch: pytest.MonkeyPatch) -> None:
+    first, refusals = MappedSpace.first, [BusyError("it is being compared")] * 10
+
+    async def when_free(space: MappedSpace, start: int, end: int) -> int:
+        if refusals:
+            raise refusals.pop()
+        return await first(space, start, end)
+
+    monkeypatch.setattr(MappedSpace, "first", when_free)
+
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 2)
+        assert (await scrub(cluster)).message == "no difference in 49.0 MiB"
+        assert not refusals
+
+    simulate(body, used)
+
+
+# --- older releases -----------------------------------------------------------------------------
+
+
+def run_older(monkeypatch: pytest.MonkeyPatch, older: Collection[str]) -> None:
+    content = NodeAgent._content
+
+    def as_older(agent: NodeAgent) -> object:
+        revision, parts, problems = content(agent)
+        return revision, parts | {"unzeroed_pools": agent._node not in older}, problems
+
+    monkeypatch.setattr(NodeAgent, "_content", as_older)
+
+
+def status_of(cluster: SimCluster, host: str) -> NodeStatus:
+    return cluster.members[cluster.manager].manager._current._node_status[host]
+
+
+@pytest.mark.parametrize("thin", [True, False], ids=["thin", "snapshot"])
+def test_pool_is_zeroed_beside_an_older_host(monkeypatch: pytest.MonkeyPatch, thin: bool) -> None:
+    run_older(monkeypatch, {OTHER})
+
+    async def body(cluster: SimCluster) -> None:
+        await (attach_thin if thin else attach_idle)(cluster, 2)
+        await make(cluster)
+        await overwrite(cluster)
+        assert not has_old_contents(cluster)
+        await cluster.do(requests.FailoverVolume(volume="v", head=OTHER))
+
+    simulate(body, used)
+
+
+def test_older_host_gets_no_unzeroed_pool(monkeypatch: pytest.MonkeyPatch) -> None:
+    older: set[str] = set()
+    run_older(monkeypatch, older)
+
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 2)
+        before = set(cluster.state().extents)
+        older.update((OTHER, "s3"))
+        for host in older:
+            await cluster.until(
+                "it has reported", 30, lambda h=host: not status_of(cluster, h).knows_unzeroed_pools
+            )
+        with pytest.raises(ConflictError, match=r"thin pool .* older vastskyd"):
+            await cluster.ask(requests.FailoverVolume(volume="v", head=OTHER))
+        await overwrite(cluster)
+        state = cluster.state()
+        assert {state.disk_of(each).node for each in state.extents.keys() - before} == {"s1", "s2"}
+
+    simulate(body, used)
+
+
+def test_older_release_cannot_use_the_record_of_an_unzeroed_pool() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 3)
+        description = choose(tuple(cluster.world.hosts["s1"].media[0].slots)).description
+        assert UNZEROED_POOL_FEATURE in description.required_features
+        with pytest.raises(ConflictError, match="older vastskyd"):
+            adapt(description, 1)
+
+    simulate(body, used)
+
+
+def test_pool_is_unzeroed_while_a_host_is_down() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_idle(cluster)
+        cluster.world.power_cut("s1")
+        await cluster.until("writes continue", 60, partial(cluster.checker.write, HEAD, "v", 0))
+        await asyncio.sleep(35)  # it is not just restarting
+        await make(cluster)
+        assert has_old_contents(cluster)
+        await read_everything(cluster, HEAD)
+
+    simulate(body, used)
