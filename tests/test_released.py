@@ -416,8 +416,11 @@ def test_the_release_reads_todays_desired_state(version: str) -> None:
 
 @pytest.fixture(scope="module")
 def captured() -> cluster.Capture:
-    """The sample cluster, run by current code. It uses no feature newer than release 0.3.0."""
-    return cluster.capture()
+    """The sample cluster, run by current code. It uses no feature newer than release 0.3.0, and
+    creates its pools as it would beside a host of that release."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("vastskyd.manager.state.pools.supports_unzeroed", lambda *_: False)
+        return cluster.capture()
 
 
 @since_0_3

@@ -3,12 +3,13 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
+import msgspec
 import pytest
 
 from tests.contract.test_dm import told
 from tests.contract.test_mirror import BLOCK, OTHER, held, leg_name
 from tests.contract.world import World
-from vastskyd.model.cluster.pools import PoolStep, StepKind
+from vastskyd.model.cluster.pools import SMALL_BLOCK_BYTES, PoolStep, StepKind
 from vastskyd.model.device_names import (
     PoolName,
     SnapshotDeviceName,
@@ -361,6 +362,26 @@ async def test_old_contents_of_the_data_space_are_never_read(world: World, poole
     assert await world.read(device, 0, MIB) == bytes(MIB)
     await world.write(device, len(BLOCK), BLOCK)
     assert await world.read(device, 0, MIB) == (bytes(len(BLOCK)) + BLOCK).ljust(MIB, b"\0")
+
+
+async def test_pool_with_small_blocks_keeps_them(pooled: Pooled) -> None:
+    table = msgspec.structs.replace(pooled.table(SIZE), block_bytes=SMALL_BLOCK_BYTES)
+    await pooled.write(await pooled.plain(), 2, OTHER)
+    await patiently(lambda: pooled.pools.write_metadata(NAME, table, SIZE))
+    await pooled.pools.ensure_pool(NAME, table, new=False)
+    device = await pooled.thin()
+    await pooled.copy(1)
+    await pooled.write(device, 3, WHOLE)
+    status = await pooled.pools.pool_status(NAME)
+    assert (status.size_bytes, status.used_bytes) == (2 * SIZE, SIZE + MIB)
+    assert status.block_bytes == SMALL_BLOCK_BYTES
+    assert await pooled.read(device, 2) == OTHER
+    assert await changes(pooled, 0, 1) == [(3, 1)]
+    assert await mapped_mib(pooled) == [*range(9)]
+    await pooled.remove()
+    with pytest.raises(DeviceError):
+        await pooled.pools.ensure_pool(NAME, pooled.table(SIZE), new=False)
+    await pooled.remove()
 
 
 async def test_lost_metadata_is_reported(world: World, pooled: Pooled) -> None:

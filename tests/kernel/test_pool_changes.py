@@ -12,13 +12,13 @@ import pytest
 from vastskyd.kernel.devicemapper import pool_changes
 from vastskyd.kernel.devicemapper.pool_changes import read_output
 from vastskyd.model.api.views import ChangedRange
-from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId
 
 NAME = PoolName(VolumeId("a" * 24), 1)
-OUTPUT = b"""<superblock uuid="" time="2" transaction="0" data_block_size="512" nr_data_blocks="0">
+BLOCK = 64 * 1024
+OUTPUT = b"""<superblock uuid="" time="2" transaction="0" data_block_size="128" nr_data_blocks="0">
   <diff left="1" right="2">
     <left_only begin="2" length="1"/>
     <different begin="3" length="2"/>
@@ -29,23 +29,21 @@ OUTPUT = b"""<superblock uuid="" time="2" transaction="0" data_block_size="512" 
 
 
 def blocks(begin: int, count: int) -> ChangedRange:
-    return ChangedRange(
-        offset_bytes=begin * POOL_BLOCK_BYTES, length_bytes=count * POOL_BLOCK_BYTES
-    )
+    return ChangedRange(offset_bytes=begin * BLOCK, length_bytes=count * BLOCK)
 
 
 def test_ranges_of_some_kinds_are_read() -> None:
     different, messages = read_output(
-        io.BytesIO(OUTPUT), (b"different", b"left_only", b"right_only")
+        io.BytesIO(OUTPUT), (b"different", b"left_only", b"right_only"), BLOCK
     )
     assert different == (blocks(2, 3), blocks(20, 2))
     assert not messages
-    assert read_output(io.BytesIO(OUTPUT), (b"same",))[0] == (blocks(9, 1),)
+    assert read_output(io.BytesIO(OUTPUT), (b"same",), BLOCK)[0] == (blocks(9, 1),)
 
 
 def test_kept_messages_are_bounded() -> None:
     said = b"no current metadata snap\n" + b"x" * 100_000 + b"\n" + 50 * b"more\n"
-    found, messages = read_output(io.BytesIO(said), (b"same",))
+    found, messages = read_output(io.BytesIO(said), (b"same",), BLOCK)
     assert (found, messages[0], len(messages)) == ((), "no current metadata snap", 4)
 
 
@@ -63,7 +61,7 @@ def test_tool_that_makes_progress_outlasts_the_timeout(
     monkeypatch.setattr(pool_changes, "_activity", activity)
     script = f"""until [ -e {tmp_path}/done ]; do :; done; echo '<same begin="9" length="1"/>'"""
     try:
-        found = pool_changes._run(NAME, ("sh", "-c", script), (b"same",))
+        found = pool_changes._run(NAME, ("sh", "-c", script), (b"same",), BLOCK)
     except DeviceError as error:
         pytest.fail(f"it was killed: {error}")
     assert found == (blocks(9, 1),)
@@ -78,12 +76,12 @@ def test_activity_includes_reads() -> None:
 def test_stalled_tool_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pool_changes, "STALL_TIMEOUT_S", 0.01)
     with pytest.raises(DeviceError, match="no progress"):
-        pool_changes._run(NAME, ("sleep", "60"), ())
+        pool_changes._run(NAME, ("sleep", "60"), (), BLOCK)
 
 
 def test_comparison_can_be_stopped() -> None:
     with ThreadPoolExecutor() as threads:
-        running = threads.submit(pool_changes._run, NAME, ("sleep", "60"), ())
+        running = threads.submit(pool_changes._run, NAME, ("sleep", "60"), (), BLOCK)
         while NAME not in pool_changes._processes and not running.done():
             time.sleep(0.001)
         pool_changes.stop(NAME)

@@ -13,7 +13,7 @@ LINE = "7 18/1024 33/40 - {mode} no_discard_passdown queue_if_no_space {check} 1
 
 
 def status(text: str) -> PoolState:
-    return pool_tables.read_pool_status((Target(0, 20480, "thin-pool", text),))
+    return pool_tables.read_pool_status((Target(0, 20480, "thin-pool", text),), 256 * KIB)
 
 
 def test_the_status_of_a_pool() -> None:
@@ -47,11 +47,11 @@ def test_read_only_without_needs_check_means_full_metadata() -> None:
 
 
 def test_packed_metadata_maps_ranges_consecutively() -> None:
-    text = pool_tables.packed_metadata([(2 * MIB, MIB), (5 * MIB, 2 * MIB)], 4 * MIB)
+    text = pool_tables.packed_metadata([(2 * MIB, MIB), (5 * MIB, 2 * MIB)], 4 * MIB, 256 * KIB)
     assert 'dev_id="0" mapped_blocks="12"' in text
     assert 'origin_begin="8" data_begin="1" length="4"' in text
     assert 'origin_begin="20" data_begin="5" length="8"' in text
-    assert 'dev_id="0" mapped_blocks="0"' in pool_tables.packed_metadata([], MIB)
+    assert 'dev_id="0" mapped_blocks="0"' in pool_tables.packed_metadata([], MIB, 256 * KIB)
 
 
 def test_tables() -> None:
@@ -76,6 +76,19 @@ def test_data_area_begins_after_a_guard() -> None:
     assert 'dev_id="0"' not in pool_tables.initial_metadata(0, 10 * MIB)
     with pytest.raises(DeviceError):
         pool_tables.initial_metadata(MIB + 512, 10 * MIB)
+
+
+def test_small_blocks_keep_the_guard() -> None:
+    table = pool_tables.pool("252:1", "252:2", 400 * MIB, 64 * KIB)
+    assert table == (Target(0, 819712, "thin-pool", "252:1 252:2 128 640 1 no_discard_passdown"),)
+    assert pool_tables.read_block_bytes(table) == 64 * KIB
+    line = Target(0, 5120, "thin-pool", LINE.format(mode="rw", check="-"))
+    found = pool_tables.read_pool_status((line,), 64 * KIB)
+    assert (found.size_bytes, found.used_bytes) == (36 * 64 * KIB, 29 * 64 * KIB)
+    text = pool_tables.initial_metadata(8 * MIB, 10 * MIB, 64 * KIB)
+    assert 'data_block_size="128" nr_data_blocks="164"' in text
+    assert 'data_begin="4" length="128"' in text
+    assert 'data_begin="0" length="4"' in text
 
 
 def test_metadata_uses_its_whole_device_up_to_the_kernel_limit() -> None:

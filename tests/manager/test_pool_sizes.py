@@ -10,7 +10,9 @@ from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX
 from vastskyd.manager.state.pools import PoolSpace
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
+    POOL_BLOCK_BYTES,
     RECENT_S,
+    SMALL_BLOCK_BYTES,
     Pool,
     PoolCondition,
     Snapshot,
@@ -29,7 +31,22 @@ TREE_SHARE = TIB // (67 * MIB)
 
 
 class PlayedPool:
-    def __init__(self, size_bytes: int, *, thin: bool, unzeroed: bool = False) -> None:
+    def __init__(
+        self,
+        size_bytes: int,
+        *,
+        thin: bool,
+        unzeroed: bool = False,
+        block_bytes: int = POOL_BLOCK_BYTES,
+    ) -> None:
+        snapshots = () if thin else (Snapshot(1, "s", size_bytes, 0),)
+        pool = Pool(
+            device=0, last=1, snapshots=snapshots, unzeroed=unzeroed, block_bytes=block_bytes
+        )
+        self.block_bytes, self.tree_share = (
+            block_bytes,
+            TREE_SHARE * block_bytes // POOL_BLOCK_BYTES,
+        )
         self.volume = Volume(
             id=VolumeId("a" * 24),
             name="v",
@@ -38,21 +55,18 @@ class PlayedPool:
             layout=Layout.RAID1,
             state=VolumeState.AVAILABLE,
             segments=(),
-            pool=Pool(
-                device=0,
-                last=1,
-                unzeroed=unzeroed,
-                snapshots=() if thin else (Snapshot(1, "s", size_bytes, 0),),
-            ),
+            pool=pool,
         )
         self.recent_bytes = 0
         self.used_bytes = 0 if thin else size_bytes
-        self.metadata_used_bytes = 2 * MIB + self.used_bytes // TREE_SHARE
+        self.metadata_used_bytes = 2 * MIB + self.used_bytes // self.tree_share
         if thin:
-            self.extend(pools.thin_space(pools.thin_data_bytes(size_bytes, zeroed=not unzeroed)))
+            self.extend(
+                pools.thin_space(pools.thin_data_bytes(size_bytes, zeroed=not unzeroed), pool)
+            )
         else:
             self.extend(PoolSpace(0, size_bytes))
-            self.extend(pools.first_snapshot_spaces(self.volume)[0])
+            self.extend(pools.first_snapshot_spaces(self.volume, pool)[0])
 
     def extend(self, space: PoolSpace) -> None:
         most_bytes = Policy().segment_max_bytes
@@ -73,6 +87,7 @@ class PlayedPool:
             map_size_bytes=self.space.metadata_bytes,
             map_used_bytes=_rounded_up(self.metadata_used_bytes, self.space.metadata_bytes),
             recent_bytes=self.recent_bytes,
+            block_bytes=self.block_bytes,
         )
 
     def extension(self) -> PoolSpace | None:
@@ -160,16 +175,30 @@ def test_only_the_first_snapshot_of_a_mapped_volume_needs_no_free_space() -> Non
     assert snapshot_obstacle(later, TIB) == "its pool is nearly full"
 
 
-@pytest.mark.parametrize("size_tib", [1, 4, 16, 29])
-def test_metadata_never_fills_when_each_snapshot_copies_all_mappings(size_tib: int) -> None:
+def test_pool_with_small_blocks_can_grow_to_its_limit_and_get_a_snapshot() -> None:
+    pool = PlayedPool(TIB, thin=True, unzeroed=True, block_bytes=SMALL_BLOCK_BYTES)
+    pool.volume = msgspec.structs.replace(pool.volume, size_bytes=pools.SMALL_BLOCKS_MAX_BYTES)
+    pool.fill(GIB)
+    pool.metadata_used_bytes += pool.used_bytes // pool.tree_share
+    pool.settle()
+    assert not snapshot_obstacle(pool.report(), pool.volume.size_bytes)
+
+
+@pytest.mark.parametrize(
+    ("size_tib", "block_bytes"),
+    [*((each, POOL_BLOCK_BYTES) for each in (1, 4, 16, 29)), (1, SMALL_BLOCK_BYTES)],
+)
+def test_metadata_never_fills_when_each_snapshot_copies_all_mappings(
+    size_tib: int, block_bytes: int
+) -> None:
     """One write to each leaf does that, and takes hardly any data space."""
-    pool = PlayedPool(size_tib * TIB, thin=False)
+    pool = PlayedPool(size_tib * TIB, thin=False, block_bytes=block_bytes)
     pool.settle()
     snapshots = 0
     while snapshots < 200 and not snapshot_obstacle(pool.report(), pool.volume.size_bytes):
         snapshots += 1
-        pool.metadata_used_bytes += pool.volume.size_bytes // TREE_SHARE
+        pool.metadata_used_bytes += pool.volume.size_bytes // pool.tree_share
         assert pool.metadata_used_bytes < pool.space.metadata_bytes <= METADATA_MAX_BYTES
         pool.settle()
     assert snapshots == 200 or pool.space.metadata_bytes > METADATA_MAX_BYTES - 4 * MIB
-    assert snapshots >= min(200, 190 // size_tib)
+    assert snapshots >= min(200, 190 * block_bytes // POOL_BLOCK_BYTES // size_tib)

@@ -9,11 +9,13 @@ from tests.sim import shapes
 from tests.sim.cluster import TUNING, SimCluster
 from tests.sim.test_cluster import simulate
 from tests.sim.test_pool_growth import TWO_STORES, attach_idle, problems, spacious
+from tests.sim.test_recover import lose, recover
 from tests.sim.test_snapshots import HEAD, make
 from vastskyd.manager.state import pools
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.units import GIB, MIB, TIB
+from vastskyd.model.errors import NoSpaceError
+from vastskyd.model.units import GIB, KIB, MIB, TIB
 from vastskyd.simulator.kernel import pool_metadata
 
 
@@ -48,7 +50,7 @@ def test_full_metadata_that_cannot_grow_is_freed_by_a_deletion(
         await make(cluster, "old")
         assert await cluster.checker.write(HEAD, "v", 0)
         await make(cluster, "new")
-        monkeypatch.setattr(pool_metadata, "LEAF_BYTES", 6 * MIB)
+        monkeypatch.setattr(pool_metadata, "LEAF_BYTES", 3584 * KIB)
         assert not await cluster.checker.write(HEAD, "v", 1) or not await cluster.checker.write(
             HEAD, "v", 2
         )
@@ -68,7 +70,7 @@ def test_volume_with_more_metadata_space_than_the_kernel_uses_can_be_attached(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Release 0.3.0 allocates it."""
-    monkeypatch.setattr(pools, "_initial_metadata_bytes", lambda _: 17 * GIB)
+    monkeypatch.setattr(pools, "_initial_metadata_bytes", lambda *_: 17 * GIB)
 
     async def body(cluster: SimCluster) -> None:
         await cluster.do(requests.CreateVolume(name="v", size_bytes=GIB, thin=True))
@@ -107,7 +109,12 @@ def test_largest_volume_gets_snapshots() -> None:
         )
 
 
-def test_pool_gets_space_during_a_long_growth_of_its_volume() -> None:
+def test_pool_gets_space_during_a_long_growth_of_its_volume(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Growth takes long only if the pool is zeroed."""
+    monkeypatch.setattr(pools, "supports_unzeroed", lambda *_: False)
+
     async def body(cluster: SimCluster) -> None:
         await cluster.create()
         await cluster.attach(head="n1")
@@ -125,3 +132,30 @@ def test_pool_gets_space_during_a_long_growth_of_its_volume() -> None:
     policy = msgspec.structs.replace(shapes.LARGE_POLICY, segment_max_bytes=2 * GIB)
     options = {"policy": policy, "tuning": TUNING, "disks": 1, "disk_bytes": 10 * GIB}
     shapes.simulate(body, lambda: shapes.converged(70, 2, **options))
+
+
+@pytest.mark.parametrize(("size_bytes", "block_kib"), [(TIB, 64), (TIB + MIB, 256)])
+def test_block_size_survives_growth_a_clone_and_a_database_rebuild(
+    size_bytes: int, block_kib: int
+) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=size_bytes, thin=True))
+        await cluster.attach(head="n1")
+        assert await cluster.checker.write("n1", "v", 5)
+        await cluster.do(requests.GrowVolume(volume="v", size_bytes=16 * TIB))
+        await cluster.job(await cluster.checker.snapshots.clone("v", "w", "n2"))
+        await lose(cluster)
+        await recover(cluster)
+        for name, head in (("v", "n2"), ("w", "n1")):
+            assert cluster.state_of(name).pool.block_bytes == block_kib * KIB
+            await cluster.detach(name)
+            await cluster.attach(name, head)
+            await cluster.checker.read_all(head, name)
+        larger = requests.GrowVolume(volume="v", size_bytes=16 * TIB + MIB)
+        if block_kib == 256:
+            await cluster.do(larger)
+            return
+        with pytest.raises(NoSpaceError, match=r"cannot grow beyond 16\.0 TiB"):
+            await cluster.ask(larger)
+
+    shapes.simulate(body, lambda: shapes.converged(72, 2, disk_bytes=64 * GIB))

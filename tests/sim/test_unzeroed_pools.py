@@ -25,7 +25,7 @@ from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, UNZEROED_POOL_FEATURE
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.protocol.levels import adapt
-from vastskyd.model.units import MIB
+from vastskyd.model.units import KIB, MIB
 from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.kernel.md import FakeMd
 from vastskyd.simulator.kernel.pools import FakeThinPools
@@ -302,6 +302,7 @@ def test_pool_is_zeroed_beside_an_older_host(monkeypatch: pytest.MonkeyPatch, th
         await make(cluster)
         await overwrite(cluster)
         assert not has_old_contents(cluster)
+        assert cluster.state_of("v").pool.block_bytes == 256 * KIB
         await cluster.do(requests.FailoverVolume(volume="v", head=OTHER))
 
     simulate(body, used)

@@ -6,7 +6,7 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.model.api.views import ChangedRange
-from vastskyd.model.cluster.pools import PoolCondition, PoolStep
+from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition, PoolStep
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.units import TIB
 from vastskyd.ports.devicemapper import LinearTarget
@@ -19,10 +19,11 @@ _NONZERO = re.compile(rb"[^\0]")
 
 class PoolTable(msgspec.Struct, frozen=True):
     """The device ranges that hold a pool's thin metadata and its data space. Both may grow at their
-    ends."""
+    ends. The kernel refuses a `block_bytes` other than that of the metadata."""
 
     metadata: tuple[LinearTarget, ...]
     space: tuple[LinearTarget, ...]
+    block_bytes: int = POOL_BLOCK_BYTES
 
 
 class PoolStatus(msgspec.Struct, frozen=True):
@@ -41,6 +42,7 @@ class PoolStatus(msgspec.Struct, frozen=True):
     map_used_bytes: int = 0
     snapshot_times: tuple[tuple[int, float], ...] = ()
     recent_bytes: int = 0
+    block_bytes: int = POOL_BLOCK_BYTES
 
 
 class PoolUsage(msgspec.Struct, frozen=True):
@@ -95,7 +97,8 @@ class ThinPools(Protocol):
     ) -> None:
         """Writes the metadata of another pool, with `data_bytes` of data space, to the device
         `path` of the pool `name`. Thin device 0 of the other pool has the `ranges`, which follow
-        each other from the start of its data space. Raises BusyError like `write_metadata`."""
+        each other from the start of its data space. Both pools have the same block size. Raises
+        BusyError like `write_metadata`."""
 
     async def ensure_pool(self, name: PoolName, table: PoolTable, *, new: bool) -> None:
         """Activates the pool, or moves or extends it online. A `new` pool may have empty metadata;

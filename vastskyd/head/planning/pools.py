@@ -23,7 +23,13 @@ from vastskyd.head.planning.pool_actions import (
     TakeStep,
     WriteMetadata,
 )
-from vastskyd.model.cluster.pools import METADATA_MAX_BYTES, PoolCondition, PoolStep, StepKind
+from vastskyd.model.cluster.pools import (
+    METADATA_MAX_BYTES,
+    POOL_BLOCK_BYTES,
+    PoolCondition,
+    PoolStep,
+    StepKind,
+)
 from vastskyd.model.device_names import (
     PoolName,
     SnapshotDeviceName,
@@ -48,7 +54,8 @@ def pool_table(spec: VolumeSpec, devices: tuple[str, ...]) -> PoolTable:
             metadata.append(LinearTarget(device, GUARD_BYTES, segment.map_bytes))
         if data_bytes:
             space.append(LinearTarget(device, GUARD_BYTES + segment.map_bytes, data_bytes))
-    return PoolTable(tuple(metadata), tuple(space))
+    block_bytes = POOL_BLOCK_BYTES if spec.pool is None else spec.pool.block_bytes
+    return PoolTable(tuple(metadata), tuple(space), block_bytes)
 
 
 def first_bytes(targets: tuple[LinearTarget, ...], size_bytes: int) -> tuple[LinearTarget, ...]:
@@ -209,4 +216,5 @@ def report_of(draft: Draft) -> PoolReport | None:
         snapshots=tuple(sorted(draft.observed.snapshots.get(draft.spec.id, {}))),
         snapshot_times=status.snapshot_times,
         recent_bytes=status.recent_bytes,
+        block_bytes=status.block_bytes,
     )

@@ -17,7 +17,6 @@ from vastskyd.kernel.devicemapper import active_table, pool_mappings, pool_steps
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.api.changed_ranges import RangeCollector
 from vastskyd.model.api.views import ChangedRange
-from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.ports.thin_pools import MappedBlocks
@@ -48,7 +47,9 @@ def find(name: PoolName, device: int, since: int | None) -> tuple[ChangedRange, 
         _metadata_device(name),
     )  # fmt: skip
     with _exclusive(name), _metadata_snapshot(name):
-        return _run(name, argv, _SAME if since is None else _DIFFERENT)
+        return _run(
+            name, argv, _SAME if since is None else _DIFFERENT, pool_steps.block_bytes(name)
+        )
 
 
 def mapped_blocks(name: PoolName, offset_bytes: int) -> MappedBlocks:
@@ -133,7 +134,7 @@ def _release(name: PoolName) -> None:
 
 
 def _run(
-    name: PoolName, argv: tuple[str, ...], kinds: tuple[bytes, ...]
+    name: PoolName, argv: tuple[str, ...], kinds: tuple[bytes, ...], block_bytes: int
 ) -> tuple[ChangedRange, ...]:
     """Runs thin_delta and returns the ranges of these kinds.
 
@@ -158,7 +159,7 @@ def _run(
         threading.Thread(target=_kill_if_stalled, args=(process, done), daemon=True).start()
         _processes[name] = process
         try:
-            found, messages = read_output(process.stdout, kinds)
+            found, messages = read_output(process.stdout, kinds, block_bytes)
             process.wait()
         except BaseException:
             process.kill()
@@ -186,7 +187,7 @@ def _activity(pid: int) -> object:
 
 
 def read_output(
-    output: IO[bytes], kinds: tuple[bytes, ...]
+    output: IO[bytes], kinds: tuple[bytes, ...], block_bytes: int
 ) -> tuple[tuple[ChangedRange, ...], list[str]]:
     """Returns the ranges of these kinds, and the lines that are not XML."""
     ranges, messages = RangeCollector(), list[str]()
@@ -198,4 +199,4 @@ def read_output(
         elif match[1] in kinds:
             begin = int(match[2])
             ranges.add(begin, begin + int(match[3]))
-    return ranges.ranges(POOL_BLOCK_BYTES), messages
+    return ranges.ranges(block_bytes), messages

@@ -27,7 +27,11 @@ WRITES_TIMEOUT_S = 5.0
 def state(name: PoolName) -> PoolState:
     """Returns the pool's status. Without NOFLUSH the kernel would commit the metadata first."""
     answer = ioctl.call(Command.TABLE_STATUS, name.dm_name(), flags=Flag.NOFLUSH)
-    return pool_tables.read_pool_status(answer.targets)
+    return pool_tables.read_pool_status(answer.targets, block_bytes(name))
+
+
+def block_bytes(name: PoolName) -> int:
+    return pool_tables.read_block_bytes(active_table.read(name.dm_name()))
 
 
 def take(name: PoolName, step: PoolStep, volume: str) -> float | None:

@@ -2,7 +2,7 @@
 
 See Documentation/admin-guide/device-mapper/thin-provisioning.rst.
 
-A pool's first block is a guard, which reads as zeros, and the data space follows it. Otherwise the
+A pool starts with a guard, which reads as zeros, and the data space follows it. Otherwise the
 data device and the pool would start like the volume, and programs that scan all devices, such as
 LVM, would find its signatures there as well. The guard belongs to a thin device that is never used.
 """
@@ -54,6 +54,7 @@ class PoolState(msgspec.Struct, frozen=True):
     map_size_bytes: int = 0
     map_used_bytes: int = 0
     has_metadata_snapshot: bool = False
+    block_bytes: int = POOL_BLOCK_BYTES
 
 
 def space(ranges: tuple[tuple[str, int, int], ...]) -> tuple[Target, ...]:
@@ -66,7 +67,9 @@ def space(ranges: tuple[tuple[str, int, int], ...]) -> tuple[Target, ...]:
     return (Target(0, guard, "zero", ""), *behind)
 
 
-def pool(metadata_number: str, space_number: str, space_bytes: int) -> tuple[Target, ...]:
+def pool(
+    metadata_number: str, space_number: str, space_bytes: int, block_bytes: int = POOL_BLOCK_BYTES
+) -> tuple[Target, ...]:
     """Returns the table of a pool that zeroes new blocks. Discards are not passed down, because
     the legs would then differ.
 
@@ -75,10 +78,17 @@ def pool(metadata_number: str, space_number: str, space_bytes: int) -> tuple[Tar
     are committed only after a flush of the data (metadata_pre_commit_callback). Unmapped blocks
     read as zeros (provision_block).
     """
-    low = low_water_bytes(space_bytes) // POOL_BLOCK_BYTES
-    block = tables.sectors(POOL_BLOCK_BYTES)
+    low = low_water_bytes(space_bytes) // block_bytes
+    block = tables.sectors(block_bytes)
     parameters = f"{metadata_number} {space_number} {block} {low} 1 no_discard_passdown"
     return (Target(0, tables.sectors(GUARD_BYTES + space_bytes), _POOL, parameters),)
+
+
+def read_block_bytes(table: tuple[Target, ...]) -> int:
+    """Returns the block size in a pool's table; the default if it has none yet."""
+    if not table or table[0].kind != _POOL:
+        return POOL_BLOCK_BYTES
+    return int(table[0].parameters.split()[2]) * SECTOR_BYTES
 
 
 def thin(pool_number: str, device: int, size_bytes: int) -> tuple[Target, ...]:
@@ -98,7 +108,7 @@ def read_mapped_bytes(status: tuple[Target, ...]) -> int | None:
     return int(words[0]) * SECTOR_BYTES if words and words[0].isdigit() else None
 
 
-def read_pool_status(status: tuple[Target, ...]) -> PoolState:
+def read_pool_status(status: tuple[Target, ...], block_bytes: int) -> PoolState:
     """Parses the output of pool_status in drivers/md/dm-thin.c."""
     words = status[0].parameters.split() if status and status[0].kind == _POOL else []
     if len(words) < _STATUS_WORDS:  # "Fail" or "Error"
@@ -113,11 +123,12 @@ def read_pool_status(status: tuple[Target, ...]) -> PoolState:
     return PoolState(
         condition,
         int(words[0]),
-        size * POOL_BLOCK_BYTES - GUARD_BYTES,
-        used * POOL_BLOCK_BYTES - GUARD_BYTES,
+        size * block_bytes - GUARD_BYTES,
+        used * block_bytes - GUARD_BYTES,
         map_size * METADATA_BLOCK_BYTES,
         map_used * METADATA_BLOCK_BYTES,
         words[3] != "-",
+        block_bytes,
     )
 
 
@@ -141,43 +152,48 @@ def needs_check(superblock: bytes) -> bool:
     return bool(superblock[_FLAGS_OFFSET_BYTES] & _NEEDS_CHECK)
 
 
-def initial_metadata(size_bytes: int, space_bytes: int) -> str:
+def initial_metadata(size_bytes: int, space_bytes: int, block_bytes: int = POOL_BLOCK_BYTES) -> str:
     """Returns the input of thin_restore that maps device 0 to the first `size_bytes` of the data
     space. With a size of 0 there is no such device, and all space is free."""
-    return _document(_device(0, [(0, size_bytes)], 1) if size_bytes else "", space_bytes)
+    volume = _device(0, [(0, size_bytes)], GUARD_BYTES, block_bytes) if size_bytes else ""
+    return _document(volume, space_bytes, block_bytes)
 
 
-def packed_metadata(ranges: Iterable[tuple[int, int]], space_bytes: int) -> str:
+def packed_metadata(ranges: Iterable[tuple[int, int]], space_bytes: int, block_bytes: int) -> str:
     """Returns the input of thin_restore that maps the ranges of device 0, as offset and length, one
     after the other to the start of the data space."""
-    return _document(_device(0, ranges, 1), space_bytes)
+    return _document(_device(0, ranges, GUARD_BYTES, block_bytes), space_bytes, block_bytes)
 
 
-def _document(volume: str, space_bytes: int) -> str:
+def _document(volume: str, space_bytes: int, block_bytes: int) -> str:
     return (
         f'<superblock uuid="" time="0" transaction="0" version="2"'
-        f' data_block_size="{tables.sectors(POOL_BLOCK_BYTES)}"'
-        f' nr_data_blocks="{(GUARD_BYTES + space_bytes) // POOL_BLOCK_BYTES}">\n'
-        f"{volume}{_device(_GUARD_DEVICE, [(0, GUARD_BYTES)], 0)}</superblock>\n"
+        f' data_block_size="{tables.sectors(block_bytes)}"'
+        f' nr_data_blocks="{(GUARD_BYTES + space_bytes) // block_bytes}">\n'
+        f"{volume}{_device(_GUARD_DEVICE, [(0, GUARD_BYTES)], 0, block_bytes)}</superblock>\n"
     )
 
 
-def _device(number: int, ranges: Iterable[tuple[int, int]], first_block: int) -> str:
-    lines, block = [], first_block
+def _device(
+    number: int, ranges: Iterable[tuple[int, int]], start_bytes: int, block_bytes: int
+) -> str:
+    lines, first = [], _blocks(start_bytes, block_bytes)
+    block = first
     for offset_bytes, length_bytes in ranges:
+        begin, count = _blocks(offset_bytes, block_bytes), _blocks(length_bytes, block_bytes)
         lines.append(
-            f'<range_mapping origin_begin="{_blocks(offset_bytes)}" data_begin="{block}"'
-            f' length="{_blocks(length_bytes)}" time="0"/>\n'
+            f'<range_mapping origin_begin="{begin}" data_begin="{block}"'
+            f' length="{count}" time="0"/>\n'
         )
-        block += _blocks(length_bytes)
+        block += count
     return (
-        f'<device dev_id="{number}" mapped_blocks="{block - first_block}" transaction="0"'
+        f'<device dev_id="{number}" mapped_blocks="{block - first}" transaction="0"'
         f' creation_time="0" snap_time="0">\n{"".join(lines)}</device>\n'
     )
 
 
-def _blocks(size_bytes: int) -> int:
-    blocks, rest = divmod(size_bytes, POOL_BLOCK_BYTES)
+def _blocks(size_bytes: int, block_bytes: int) -> int:
+    blocks, rest = divmod(size_bytes, block_bytes)
     if rest:
         raise DeviceError(f"{size_bytes} bytes is not a whole number of pool blocks")
     return blocks

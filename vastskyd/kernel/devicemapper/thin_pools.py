@@ -100,7 +100,7 @@ class LinuxThinPools:
         self, name: PoolName, path: str, ranges: tuple[ChangedRange, ...], data_bytes: int
     ) -> None:
         what = f"write thin metadata to {path}"
-        act = partial(_write_packed, path, ranges, data_bytes)
+        act = partial(_write_packed, name, path, ranges, data_bytes)
         start = partial(self._dm.change, path, "write thin metadata to", act, TOOL_TIMEOUT_S)
         await self._in_background(what, (name, (path, ranges, data_bytes)), start)
 
@@ -253,12 +253,16 @@ def _write_metadata(name: PoolName, table: PoolTable, size_bytes: int) -> None:
     device = _ensure_parts(name, table)["map"]
     if pool_tables.last_step(direct_io.read(device, 0, direct_io.BLOCK_BYTES)):
         return
-    _restore(device, pool_tables.initial_metadata(size_bytes, _length(table.space)))
+    _restore(
+        device, pool_tables.initial_metadata(size_bytes, _length(table.space), table.block_bytes)
+    )
 
 
-def _write_packed(device: str, ranges: tuple[ChangedRange, ...], data_bytes: int) -> None:
+def _write_packed(
+    name: PoolName, device: str, ranges: tuple[ChangedRange, ...], data_bytes: int
+) -> None:
     pairs = ((each.offset_bytes, each.length_bytes) for each in ranges)
-    _restore(device, pool_tables.packed_metadata(pairs, data_bytes))
+    _restore(device, pool_tables.packed_metadata(pairs, data_bytes, pool_steps.block_bytes(name)))
 
 
 def _restore(device: str, text: str) -> None:
@@ -308,7 +312,7 @@ def _prepare_metadata(name: PoolName, device: str, table: PoolTable, *, new: boo
         if pool_tables.needs_check(block):
             _run(("thin_check", "--quiet", "--clear-needs-check-flag", device), ())
     elif new:
-        _restore(device, pool_tables.initial_metadata(0, _length(table.space)))
+        _restore(device, pool_tables.initial_metadata(0, _length(table.space), table.block_bytes))
     else:
         raise DeviceError(f"the thin metadata of {name.dm_name()} is lost: it is empty")
 
@@ -339,7 +343,9 @@ def _ranges(targets: tuple[LinearTarget, ...]) -> tuple[tuple[str, int, int], ..
 def _ensure_pool(name: PoolName, table: PoolTable, *, new: bool) -> None:
     parts = _ensure_parts(name, table)
     numbers = {part: sysfs.device_number(device) for part, device in parts.items()}
-    wanted = pool_tables.pool(numbers["map"], numbers["space"], _length(table.space))
+    wanted = pool_tables.pool(
+        numbers["map"], numbers["space"], _length(table.space), table.block_bytes
+    )
     dm_name, uuid = name.dm_name(), name.dm_uuid()
     was_active = _is_active(dm_name, uuid)
     if not was_active:
@@ -385,6 +391,7 @@ def _status(name: PoolName) -> PoolStatus:
         found.used_bytes,
         found.map_size_bytes,
         found.map_used_bytes,
+        block_bytes=found.block_bytes,
     )
 
 

@@ -71,9 +71,9 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     clone = _new_volume(context, source, name, size_bytes, request.copies)
     space = PoolSpace(0, size_bytes)
     if is_thin(source) and _supports_thin_clones(context, source):
-        space = _thin_space(context, source, size_bytes)
+        space = _thin_space(context, source, pool, size_bytes)
         unzeroed = pool.unzeroed or supports_unzeroed(context, ())
-        own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed)
+        own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed, block_bytes=pool.block_bytes)
         clone = msgspec.structs.replace(clone, pool=own)
     pool = with_clone(pool, pool.device if snapshot is None else snapshot.device, clone, space)
     context.records.put(msgspec.structs.replace(source, pool=pool))
@@ -99,13 +99,13 @@ def _supports_thin_clones(context: PlanningContext, source: Volume) -> bool:
     )
 
 
-def _thin_space(context: PlanningContext, source: Volume, size_bytes: int) -> PoolSpace:
+def _thin_space(context: PlanningContext, source: Volume, pool: Pool, size_bytes: int) -> PoolSpace:
     """Returns the pool of a thin clone. Its contents are at most as large as the source's pool,
     including the extension that is due."""
     report = pool_report(context, source)
     due = None if report is None or source.growing else missing_space(source, report)
     data_bytes = allocated(source.all_segments()).data_bytes + (due.data_bytes if due else 0)
-    return thin_space(min(size_bytes, data_bytes))
+    return thin_space(min(size_bytes, data_bytes), pool)
 
 
 def _check_count(source: Volume, pool: Pool) -> None:

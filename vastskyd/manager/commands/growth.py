@@ -13,6 +13,7 @@ from vastskyd.manager.state.new_segments import (
 )
 from vastskyd.manager.state.pools import (
     check_pool_created,
+    check_pool_size,
     is_growing,
     is_thin,
     metadata_for,
@@ -49,7 +50,8 @@ def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
     more_bytes = size_bytes - volume.size_bytes
     metadata_bytes = 0
     if volume.pool is not None:
-        metadata_bytes = min(metadata_for(more_bytes), metadata_left_bytes(volume.all_segments()))
+        wanted_bytes = metadata_for(more_bytes, volume.pool.block_bytes)
+        metadata_bytes = min(wanted_bytes, metadata_left_bytes(volume.all_segments()))
     volume, segments = place_more(context, volume, more_bytes + metadata_bytes, metadata_bytes)
     growing = (*volume.growing, *segments)
     context.records.put(
@@ -72,6 +74,7 @@ def _check(context: PlanningContext, volume: Volume, size_bytes: int) -> None:
             f"volume {volume.name} has {format_unrounded(volume.size_bytes)}, and cannot shrink",
             hint="specify a larger size, or +SIZE to add to the current one",
         )
+    check_pool_size(volume, size_bytes)
     check_copied(context, volume, "grow")
     check_head_release(context, volume, "let it grow")
 

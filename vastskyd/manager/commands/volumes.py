@@ -84,7 +84,7 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         check_pools(context, "a thin volume")
     policy = placement_policy(context, copies, layout)
     place = place_widest if request.auto_legs else place_new
-    pool = new_pool(context, request.standby) if request.thin else None
+    pool = new_pool(context, request.size_bytes, request.standby) if request.thin else None
     placed, metadata_bytes = place(context, request.size_bytes, policy, pool)
     volume = Volume(
         id=new_volume_id(context),

@@ -321,6 +321,7 @@ def _pool_spec(context: PlanningContext, volume: Volume) -> PoolSpec | None:
     return PoolSpec(
         device=pool.device,
         mapped=pool.mapped,
+        block_bytes=pool.block_bytes,
         steps=pool.steps,
         snapshots=tuple(map(_snapshot_spec, shown)),
         versions=tuple(map(_snapshot_spec, previous_versions(volume))),

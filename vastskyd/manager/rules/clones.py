@@ -143,7 +143,7 @@ def _extend(
     have = allocated(clone.segments)
     more = PoolSpace(0, max(STEP_MIN_BYTES, align_up(needed_bytes) - have.data_bytes))
     space = PoolSpace(have.metadata_bytes, have.data_bytes + more.data_bytes)
-    if tree_bytes(space.data_bytes) > space.metadata_bytes:
+    if tree_bytes(space.data_bytes, volume.pool.block_bytes) > space.metadata_bytes:
         raise NoSpaceError("its thin metadata is too small", hint="clone the volume again")
     pool = with_clone(volume.pool, thin_clone_devices(source.device)[0], clone, space)
     disk, offset_bytes = source_disk(volume.id, pool.last), 0

@@ -17,12 +17,12 @@ from vastskyd.manager.state.pool_growth import (
     snapshot_error,
 )
 from vastskyd.manager.state.pools import (
+    empty_pool,
     find_snapshot,
     has_metadata,
     missing_space,
     pool_report,
     previous_versions,
-    supports_unzeroed,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -35,9 +35,9 @@ from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.units import format_size
 
 
-def new_pool(context: PlanningContext, standby: tuple[NodeId, ...]) -> Pool:
+def new_pool(context: PlanningContext, size_bytes: int, standby: tuple[NodeId, ...]) -> Pool:
     """Returns the pool of a new thin volume, which starts as an empty thin device."""
-    pool = Pool(device=1, last=0, mapped=True, unzeroed=supports_unzeroed(context, standby))
+    pool = msgspec.structs.replace(empty_pool(context, size_bytes, standby), device=1, mapped=True)
     return with_step(pool, StepKind.CREATE, -1)
 
 
@@ -106,7 +106,7 @@ def with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
     legs = (leg for segment in volume.stored_segments() for leg in segment.all_legs())
     hosts = {context.node_of(leg.extent) for leg in legs} | set(volume.standby)
     hosts.add(volume.attachment.head if volume.attachment else None)
-    pool = Pool(device=0, last=0, unzeroed=supports_unzeroed(context, hosts))
+    pool = empty_pool(context, volume.size_bytes, hosts)
     volume = msgspec.structs.replace(volume, pool=pool)
     return with_extension(context, volume, first_extension(context, volume)), pool
 

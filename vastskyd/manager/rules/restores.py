@@ -46,7 +46,8 @@ def create_restored_volume(
     if context.records.volume_named(name) is not None:
         raise ExistsError(f"there is a volume {name} already", hint="choose another name")
     copies, layout = _geometry(context, original, task)
-    pool = new_pool(context, ()) if original.thin and not older_hosts(context) else None
+    thin = original.thin and not older_hosts(context)
+    pool = new_pool(context, original.size_bytes, ()) if thin else None
     policy = placement_policy(context, copies, layout)
     try:
         placed, metadata_bytes = place_widest(context, original.size_bytes, policy, pool)

@@ -164,9 +164,12 @@ def place_new(
         return _place_anywhere(context, size_bytes, policy), 0
     check_thin_size(size_bytes, policy)
     zeroed = not pool.unzeroed or bool(policy.parity_legs)
-    space, spaces = thin_space(thin_data_bytes(size_bytes, zeroed=zeroed)), [*context.free_spaces()]
+    space, spaces = (
+        thin_space(thin_data_bytes(size_bytes, zeroed=zeroed), pool),
+        [*context.free_spaces()],
+    )
     while space.data_bytes > STEP_MIN_BYTES and not find_places(space.total_bytes, spaces, policy):
-        space = thin_space(max(STEP_MIN_BYTES, align_down(space.data_bytes // 2)))
+        space = thin_space(max(STEP_MIN_BYTES, align_down(space.data_bytes // 2)), pool)
     try:
         return _place_anywhere(context, space.total_bytes, policy), space.metadata_bytes
     except NoSpaceError as error:

@@ -83,9 +83,10 @@ def _is_usable(context: PlanningContext, leg: Leg) -> bool:
 
 def first_extension(context: PlanningContext, volume: Volume) -> Extension:
     """Returns the segments that a volume gets for its first snapshot. Raises NoSpaceError."""
-    sizes = first_snapshot_spaces(volume)
+    assert volume.pool is not None  # noqa: S101 - it is recorded with its first segments
+    sizes = first_snapshot_spaces(volume, volume.pool)
     space = sizes[-1]
-    if space.metadata_bytes < 2 * tree_bytes(volume.size_bytes):
+    if space.metadata_bytes < 2 * tree_bytes(volume.size_bytes, volume.pool.block_bytes):
         raise NoSpaceError(
             f"volume {volume.name} is too large for snapshots: thin metadata is limited to"
             f" {format_size(METADATA_MAX_BYTES)}"
@@ -149,8 +150,9 @@ def _sizes(volume: Volume, report: PoolReport, missing: PoolSpace) -> Iterator[P
     available_bytes = left_bytes + report.map_size_bytes - report.map_used_bytes
     data_bytes = missing.data_bytes
     while data_bytes >= _DATA_MIN_BYTES:
-        if metadata_for(data_bytes) <= available_bytes:
-            wanted_bytes = max(missing.metadata_bytes, metadata_for(data_bytes))
+        needed_bytes = metadata_for(data_bytes, report.block_bytes)
+        if needed_bytes <= available_bytes:
+            wanted_bytes = max(missing.metadata_bytes, needed_bytes)
             yield PoolSpace(min(wanted_bytes, left_bytes), data_bytes)
         data_bytes = align_down(data_bytes // 2)
     metadata_bytes = min(missing.metadata_bytes, left_bytes)

@@ -16,6 +16,9 @@ from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
+    POOL_BLOCK_BYTES,
+    SMALL_BLOCK_BYTES,
+    SMALL_BLOCKS_UP_TO_BYTES,
     SNAPSHOTS_MAX,
     Pool,
     PoolCondition,
@@ -24,12 +27,13 @@ from vastskyd.model.cluster.pools import (
     tree_bytes,
 )
 from vastskyd.model.cluster.records import Segment, Volume
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import PoolReport
-from vastskyd.model.units import GIB, MIB, align_down, align_up
+from vastskyd.model.units import GIB, MIB, TIB, align_down, align_up, format_size
 
-_METADATA_SHARE = 2048
+# Beside its own mappings, data space gets metadata for this many copies of them.
+_METADATA_COPIES = 3
 _METADATA_BASE_BYTES = 16 * MIB
 _METADATA_FREE_SHARE = 4
 
@@ -54,6 +58,9 @@ _LEAD_FACTOR = 2
 _REWRITE_SHARE = 4
 # Writes may wait while a step is zeroed, so a small pool takes small steps.
 _ZEROED_STEP_FACTOR = 2
+
+SMALL_BLOCKS_MAX_BYTES = 16 * TIB
+"""The largest volume in a pool with small blocks. Its mappings can fill half the metadata."""
 
 VERSIONS_MAX = 24
 _TIME_NAME = re.compile(r"\d{8}-\d{6}")
@@ -108,29 +115,33 @@ def thin_data_bytes(size_bytes: int, *, zeroed: bool) -> int:
     return min(align_up(size_bytes), _first_data_bytes(size_bytes, most_bytes))
 
 
-def thin_space(data_bytes: int) -> PoolSpace:
+def thin_space(data_bytes: int, pool: Pool) -> PoolSpace:
     """Returns the space of a new pool with this much data space."""
-    return PoolSpace(_initial_metadata_bytes(data_bytes), data_bytes)
+    return PoolSpace(_initial_metadata_bytes(data_bytes, pool), data_bytes)
 
 
-def first_snapshot_spaces(volume: Volume) -> list[PoolSpace]:
+def first_snapshot_spaces(volume: Volume, pool: Pool) -> list[PoolSpace]:
     """Returns the space that a volume should get for its first snapshot, and the least."""
     limits = (0 if is_zeroed(volume) else _SNAPSHOT_FIRST_MAX_BYTES, 0)
     sizes = dict.fromkeys(_first_data_bytes(volume.size_bytes, each) for each in limits)
-    return [PoolSpace(_initial_metadata_bytes(volume.size_bytes + each), each) for each in sizes]
+    return [
+        PoolSpace(_initial_metadata_bytes(volume.size_bytes + each, pool), each) for each in sizes
+    ]
 
 
 def _first_data_bytes(size_bytes: int, most_bytes: int) -> int:
     return align_up(max(STEP_MIN_BYTES, min(size_bytes // _FIRST_SHARE, most_bytes)))
 
 
-def _initial_metadata_bytes(data_bytes: int) -> int:
-    return min(_METADATA_BASE_BYTES + metadata_for(data_bytes), metadata_left_bytes(()))
+def _initial_metadata_bytes(data_bytes: int, pool: Pool) -> int:
+    return min(
+        _METADATA_BASE_BYTES + metadata_for(data_bytes, pool.block_bytes), metadata_left_bytes(())
+    )
 
 
-def metadata_for(data_bytes: int) -> int:
+def metadata_for(data_bytes: int, block_bytes: int) -> int:
     """Returns the thin metadata size that goes with `data_bytes` of data space."""
-    return align_up(data_bytes // _METADATA_SHARE)
+    return align_up((1 + _METADATA_COPIES) * tree_bytes(data_bytes, block_bytes))
 
 
 def metadata_left_bytes(segments: tuple[Segment, ...]) -> int:
@@ -179,7 +190,7 @@ def _missing_metadata(volume: Volume, report: PoolReport) -> int:
     rarely has to wait."""
     wanted_bytes = max(
         report.map_size_bytes // _METADATA_FREE_SHARE,
-        2 * tree_bytes(min(report.used_bytes, volume.size_bytes)),
+        2 * tree_bytes(min(report.used_bytes, volume.size_bytes), report.block_bytes),
     )
     short_bytes = wanted_bytes - (report.map_size_bytes - report.map_used_bytes)
     return align_up(max(short_bytes, report.map_size_bytes // 2)) if short_bytes > 0 else 0
@@ -232,6 +243,27 @@ def older_hosts(context: PlanningContext) -> list[NodeId]:
         for node in sorted(context.records.nodes)
         if status[node].online and not status[node].knows_pools
     ]
+
+
+def empty_pool(context: PlanningContext, size_bytes: int, needed: Iterable[NodeId | None]) -> Pool:
+    """Returns the record of a new pool for a volume of this size, in the best format that the
+    hosts support. `needed` is as for `supports_unzeroed`."""
+    unzeroed = supports_unzeroed(context, needed)
+    is_small = unzeroed and size_bytes <= SMALL_BLOCKS_UP_TO_BYTES
+    block_bytes = SMALL_BLOCK_BYTES if is_small else POOL_BLOCK_BYTES
+    return Pool(device=0, last=0, unzeroed=unzeroed, block_bytes=block_bytes)
+
+
+def check_pool_size(volume: Volume, size_bytes: int) -> None:
+    """Raises NoSpaceError if the volume's pool has small blocks, and would need too many."""
+    if volume.pool is None or volume.pool.block_bytes == POOL_BLOCK_BYTES:
+        return
+    if size_bytes > SMALL_BLOCKS_MAX_BYTES:
+        raise NoSpaceError(
+            f"volume {volume.name} cannot grow beyond {format_size(SMALL_BLOCKS_MAX_BYTES)},"
+            f" because its thin pool has blocks of {format_size(volume.pool.block_bytes)}",
+            hint="create a volume of the new size, and copy the data to it",
+        )
 
 
 def supports_unzeroed(context: PlanningContext, needed: Iterable[NodeId | None]) -> bool:

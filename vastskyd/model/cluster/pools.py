@@ -11,10 +11,17 @@ from typing import ClassVar, Protocol
 
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.record import Duration, PointInTime, SparseRecord
-from vastskyd.model.units import GIB
+from vastskyd.model.units import GIB, TIB
 
 POOL_BLOCK_BYTES = 256 * 1024
-"""The unit of allocation and of copy-on-write. Part of the on-disk format."""
+"""The default unit of allocation and of copy-on-write. Part of the on-disk format."""
+
+SMALL_BLOCK_BYTES = 64 * 1024
+"""The kernel's minimum: DATA_DEV_BLOCK_SIZE_MIN_SECTORS in drivers/md/dm-thin.c. A write to a
+shared block copies a quarter as much, and the thin metadata is four times as large."""
+
+SMALL_BLOCKS_UP_TO_BYTES = TIB
+"""The largest volume whose new pool gets small blocks."""
 
 METADATA_MAX_BYTES = 255 * (16384 - 64) * 4096
 """The kernel ignores thin metadata space beyond this: DM_SM_METADATA_MAX_BLOCKS in
@@ -30,7 +37,7 @@ RECENT_S = 15.0
 """The period over which a head measures how fast a pool fills up."""
 
 # A mapping takes 16 bytes for each block, in B-tree leaves that may be half empty.
-_TREE_SHARE = POOL_BLOCK_BYTES // 32
+_MAPPING_BYTES = 32
 _FREEZE_SHARE = 20
 _FREEZE_MAX_BYTES = 8 * GIB
 
@@ -136,6 +143,7 @@ class Pool(SparseRecord):
         "thin_clones": 2,
         "backups": 2,
         "unzeroed": 2,
+        "block_bytes": 2,
     }
 
     device: int
@@ -159,12 +167,16 @@ class Pool(SparseRecord):
     unzeroed: bool = False
     """Data space without parity is not zeroed, so legs differ in unmapped blocks. Release 0.3.0
     must not get such a pool: its scrub would report and repair those blocks."""
+    block_bytes: int = POOL_BLOCK_BYTES
+    """It never changes. Only an unzeroed pool has another size, which keeps it from 0.3.0 too."""
 
 
 class PoolFill(Protocol):
     """What the kernel's status and the head's report have in common. Used metadata includes the
     kernel's own reserve."""
 
+    @property
+    def block_bytes(self) -> int: ...
     @property
     def step(self) -> int: ...
     @property
@@ -184,14 +196,14 @@ def is_out_of_metadata(fill: PoolFill) -> bool:
     return fill.condition is PoolCondition.FULL and fill.map_used_bytes >= fill.map_size_bytes
 
 
-def tree_bytes(mapped_bytes: int) -> int:
+def tree_bytes(mapped_bytes: int, block_bytes: int) -> int:
     """Returns the most metadata that the mappings of one thin device take. One write to each leaf
     after a snapshot makes the kernel copy all of it.
 
-    >>> tree_bytes(1024 * GIB) >> 20
+    >>> tree_bytes(TIB, POOL_BLOCK_BYTES) >> 20
     128
     """
-    return mapped_bytes // _TREE_SHARE
+    return mapped_bytes // block_bytes * _MAPPING_BYTES
 
 
 def freeze_reserve_bytes(pool_bytes: int) -> int:
@@ -215,7 +227,7 @@ def snapshot_obstacle(fill: PoolFill, volume_bytes: int) -> str:
     needs_space = fill.step or fill.used_bytes < volume_bytes
     if needs_space and fill.size_bytes - fill.used_bytes < freeze_reserve_bytes(fill.size_bytes):
         return "its pool is nearly full"
-    needed_bytes = tree_bytes(min(fill.used_bytes, volume_bytes))
+    needed_bytes = tree_bytes(min(fill.used_bytes, volume_bytes), fill.block_bytes)
     if fill.map_size_bytes - fill.map_used_bytes <= needed_bytes:
         return "its thin metadata is nearly full"
     return ""

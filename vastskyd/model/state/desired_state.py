@@ -12,7 +12,7 @@ import msgspec
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.cluster.parity import Parity
-from vastskyd.model.cluster.pools import Pool, PoolStep
+from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, Pool, PoolStep
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
     DiskState,
@@ -340,7 +340,7 @@ class CloneSourceSpec(SparseRecord):
 class PoolSpec(SparseRecord):
     """The desired state of a volume's thin pool on the head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"versions": 2, "backup": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"versions": 2, "backup": 2, "block_bytes": 2}
 
     device: int
     """The id of the thin device that holds the volume."""
@@ -354,6 +354,7 @@ class PoolSpec(SparseRecord):
     """The snapshots that SMB clients see as previous versions. They also need devices."""
     backup: SnapshotSpec | None = None
     """The snapshot that a backup reads. It gets a device even if the volume has none."""
+    block_bytes: int = POOL_BLOCK_BYTES
 
 
 class VolumeSpec(SparseRecord):

@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
-from vastskyd.model.cluster.pools import PoolCondition
+from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import SmartReading, Transport
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
@@ -220,7 +220,7 @@ class PoolReport(SparseRecord):
     Usage is rounded, so that the report does not change with every write.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"snapshot_times": 2, "recent_bytes": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"snapshot_times": 2, "recent_bytes": 2, "block_bytes": 2}
 
     step: int
     """The number of the last pool operation that was applied."""
@@ -237,6 +237,7 @@ class PoolReport(SparseRecord):
     """The latest snapshots that this daemon has created, by thin device id."""
     recent_bytes: int = 0
     """By how much `used_bytes` has grown within the last RECENT_S."""
+    block_bytes: int = POOL_BLOCK_BYTES
 
 
 class ServiceReport(SparseRecord):

@@ -10,13 +10,14 @@ from itertools import count
 
 import msgspec
 
-from vastskyd.model.units import MIB
+from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES
+from vastskyd.model.units import GRAIN_BYTES, MIB
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op
 
 METADATA_GRAIN = 0
 SIZE_MAX_BYTES = 255 * (16384 - 64) * 4096  # DM_SM_METADATA_MAX_BLOCKS
 LEAF_BYTES = 4096
-_LEAF_GRAINS = 63  # 252 mappings of 256 KiB
+_LEAF_MAPPINGS = 252
 _FIXED_BYTES = 10 * 4096  # superblock, space maps and device details
 _RESERVE_MAX_BYTES = 16 * MIB
 _LENGTH_BYTES = 4
@@ -74,7 +75,8 @@ class UsedBlocks:
 
 class PoolMetadata(msgspec.Struct):
     """`size` is the number of data blocks, `size_bytes` the space for the metadata itself. `step`
-    is the transaction id, and `time` counts the snapshots."""
+    is the transaction id, and `time` counts the snapshots. `block_bytes` affects only the size of
+    the trees, and has to match the pool's table."""
 
     size: int
     size_bytes: int
@@ -82,6 +84,7 @@ class PoolMetadata(msgspec.Struct):
     time: int = 0
     needs_check: bool = False
     devices: dict[int, ThinDevice] = {}
+    block_bytes: int = POOL_BLOCK_BYTES
 
     def encode(self) -> bytes:
         encoded = msgspec.msgpack.encode(self)
@@ -102,15 +105,16 @@ class PoolMetadata(msgspec.Struct):
         """Returns the used metadata space including the kernel's reserve, as its status does
         (dm_pool_get_free_metadata_block_count). Devices share the leaves that are equal."""
         leaves: set[object] = set()
+        leaf_grains = _LEAF_MAPPINGS * self.block_bytes // GRAIN_BYTES
         for number, thin in self.devices.items():
             by_leaf: dict[int, list[int]] = {}
             for grain, (block, _) in thin.blocks.items():
-                by_leaf.setdefault(grain // _LEAF_GRAINS, []).append(block)
+                by_leaf.setdefault(grain // leaf_grains, []).append(block)
             leaves.update((leaf, *sorted(blocks)) for leaf, blocks in by_leaf.items())
             if not thin.mapped():
                 leaves.add(number)  # an empty tree has a root
         identity = max((thin.identity for thin in self.devices.values()), default=0)
-        tree_bytes = (len(leaves) - (-identity // _LEAF_GRAINS)) * LEAF_BYTES
+        tree_bytes = (len(leaves) - (-identity // leaf_grains)) * LEAF_BYTES
         reserve_bytes = min(_RESERVE_MAX_BYTES, self.size_bytes // 10)
         return min(self.size_bytes, _FIXED_BYTES + tree_bytes + reserve_bytes)
 

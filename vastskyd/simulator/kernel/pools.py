@@ -69,7 +69,9 @@ class FakeThinPools(FakeDm):
                     self._part(name, "map"),
                 )
                 whole = ThinDevice(identity=grains(size_bytes))
-                self._restoring[key] = self._kernel.spawn(self._restore(device, blocks, whole))
+                self._restoring[key] = self._kernel.spawn(
+                    self._restore(device, blocks, whole, table.block_bytes)
+                )
             await self._restored(name, key)
 
     async def write_packed_metadata(
@@ -84,14 +86,22 @@ class FakeThinPools(FakeDm):
                     for grain in range(grains(each.length_bytes))
                 ]
                 packed = ThinDevice({grain: (block, 0) for block, grain in enumerate(mapped)})
-                work = self._restore(self._kernel.find(path), grains(data_bytes), packed)
+                device, block_bytes = self._kernel.find(path), self._pool(name).metadata.block_bytes
+                work = self._restore(device, grains(data_bytes), packed, block_bytes)
                 self._restoring[key] = self._kernel.spawn(work)
             await self._restored(name, key)
 
-    async def _restore(self, device: Block, blocks: int, first: ThinDevice) -> None:
+    async def _restore(
+        self, device: Block, blocks: int, first: ThinDevice, block_bytes: int
+    ) -> None:
         before = await pool_metadata.load(self._kernel, device)
         if before is None or not before.step:
-            wanted = PoolMetadata(blocks, pool_metadata.usable_bytes(device), devices={0: first})
+            wanted = PoolMetadata(
+                blocks,
+                pool_metadata.usable_bytes(device),
+                devices={0: first},
+                block_bytes=block_bytes,
+            )
             await pool_metadata.store(self._kernel, device, wanted.encode())
 
     async def _restored(self, name: PoolName, key: object) -> None:
@@ -109,7 +119,7 @@ class FakeThinPools(FakeDm):
             if self._own(name.dm_name(), name.dm_uuid()) is None:
                 await self._ensure_parts(name, table)
                 await self._door.point("pools.ensure_pool.map")
-                await self._call(name, "set up", self._start(name, new=new))
+                await self._call(name, "set up", self._start(name, table.block_bytes, new=new))
                 return
             await self._ensure_parts(name, table)
             await self._door.point("pools.ensure_pool.length")
@@ -141,6 +151,7 @@ class FakeThinPools(FakeDm):
             pool.metadata.size_bytes,
             pool.metadata.used_bytes(),
             self._times.get(name, ()),
+            block_bytes=pool.metadata.block_bytes,
         )
 
     async def usage(self, name: PoolName, volume: str) -> PoolUsage | None:
@@ -260,7 +271,7 @@ class FakeThinPools(FakeDm):
         thin = [table for table in tables if isinstance(table, ThinTable) and table.pool is pool]
         return any(table.number == number for table in thin)
 
-    async def _start(self, name: PoolName, *, new: bool) -> None:
+    async def _start(self, name: PoolName, block_bytes: int, *, new: bool) -> None:
         """Activates the pool, after rewriting its superblock so that all legs agree on it."""
         device, space = self._part(name, "map"), self._part(name, "space")
         number = await device.submit(Bio(Op.READ, METADATA_GRAIN))
@@ -269,7 +280,9 @@ class FakeThinPools(FakeDm):
         found = await pool_metadata.load(self._kernel, device)
         if found is None and not new:
             raise DeviceError(f"the thin metadata of {name.dm_name()} is lost: it is empty")
-        found = found or PoolMetadata(0, 0)
+        found = found or PoolMetadata(0, 0, block_bytes=block_bytes)
+        if found.block_bytes != block_bytes:  # __open_metadata in drivers/md/dm-thin-metadata.c
+            raise DeviceError(f"{name.dm_name()}: the block size cannot be changed")
         found.needs_check = False  # thin_check has found no error
         if found.size > grains(space.size_bytes):
             raise DeviceError(f"{name.dm_name()}: the pool is longer than its space")

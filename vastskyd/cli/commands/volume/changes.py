@@ -27,7 +27,7 @@ def changes(name: str, until: str, as_json: bool) -> None:
     """List the ranges that changed between two snapshots, or since a snapshot.
 
     Run this on the volume's head. Ranges are listed in ascending order, in bytes, with a
-    granularity of 256 KiB.
+    granularity of 64 KiB or 256 KiB.
 
     \b
     Examples:
