@@ -44,6 +44,8 @@ def test_a_slow_first_snapshot_has_the_data_of_its_stated_time() -> None:
         await cluster.attach()
         cluster.spawn(cluster.checker.keep_writing("n1", "v", 4, 0.5))
         await asyncio.sleep(2)
+        for host in cluster.world.hosts.values():
+            host.media[0].zero_bytes_s = 4 * MIB
         job = await cluster.checker.snapshots.make("v", "first")
         assert job.ended_s - job.started_s > SNAPSHOT_TIME_ERROR_S + 2
         await cluster.checker.snapshots.check("n1", "v", "first")

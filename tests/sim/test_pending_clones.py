@@ -35,6 +35,8 @@ def test_attach_waits_while_a_large_source_gets_its_pool(is_attached: bool) -> N
         await cluster.do(requests.CreateVolume(name="v", size_bytes=256 * GIB), 3600)
         if is_attached:
             await cluster.attach(head="n1")
+        for host in cluster.world.hosts.values():
+            host.media[0].zero_bytes_s = 3 * MIB  # for more than 500 MiB of thin metadata
         jobs = await clone_and_attach(cluster, "n2")
         await asyncio.sleep(ATTACH_TIMEOUT_S + 10)
         view = await cluster.volume("w")

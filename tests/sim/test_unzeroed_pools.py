@@ -17,6 +17,7 @@ from tests.sim.test_scrub import all_equal, data, flip, scrub
 from tests.sim.test_snapshots import HEAD, OTHER, make
 from tests.tiers import long_except
 from vastskyd.head.pool_scrub import MappedSpace
+from vastskyd.manager.derived.desired_state import _unwiped
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
@@ -42,8 +43,9 @@ def with_old_contents(cluster: SimCluster) -> SimCluster:
     return cluster
 
 
-def used(seed: int = 71, disk_bytes: int = 512 * MIB) -> SimCluster:
-    return with_old_contents(SimCluster(seed, APART, disk_bytes=disk_bytes))
+def used(segment_mib: int = 64) -> SimCluster:
+    policy = msgspec.structs.replace(POLICY, segment_max_bytes=segment_mib * MIB)
+    return with_old_contents(SimCluster(71, APART, policy=policy, disk_bytes=512 * MIB))
 
 
 def has_old_contents(cluster: SimCluster) -> bool:
@@ -156,6 +158,33 @@ def test_change_before_the_pool_is_first_used_exposes_nothing(change: str) -> No
     simulate(body, used)
 
 
+def test_volume_that_is_rebuilt_without_its_pool_exposes_nothing() -> None:
+    """It was never attached, so the missing segment with the pool's record is created again."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=64 * MIB, copies=1, thin=True))
+        host = cluster.state().disk_of(cluster.state_of("v").segments[0].legs[0].extent).node
+        cluster.world.power_cut(host)
+        await lose(cluster)
+        await recover(cluster, without=(host,))
+        await cluster.until("it is available", 60, partial(cluster.available, "v"))
+        await cluster.attach(head=HEAD)
+        await read_everything(cluster, HEAD)
+
+    simulate(body, partial(used, 32))
+
+
+def test_new_legs_of_segments_from_before_the_pool_are_zeroed() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_idle(cluster)
+        await make(cluster)
+        volume, extents = cluster.state_of("v"), cluster.state().extents
+        found = [_unwiped(extents[s.legs[0].extent], volume, s, s.legs[0]) for s in volume.segments]
+        assert found == [(0, 0), (22 * MIB, 54 * MIB)]
+
+    simulate(body, used)
+
+
 def test_thick_volume_on_the_space_of_a_deleted_pool_reads_as_zeros() -> None:
     async def body(cluster: SimCluster) -> None:
         await attach_thin(cluster, 3)
@@ -163,7 +192,7 @@ def test_thick_volume_on_the_space_of_a_deleted_pool_reads_as_zeros() -> None:
         await cluster.detach()
         await cluster.delete()
         await cluster.nothing_left()
-        await attach_idle(cluster, 3, 64 * MIB)
+        await attach_idle(cluster, 3, 48 * MIB)
         assert not has_old_contents(cluster)
 
     simulate(body, used)
@@ -216,17 +245,17 @@ def test_scrub_repairs_mapped_blocks_and_ignores_the_others(thin: bool) -> None:
         assert await cluster.checker.write(HEAD, "v", 0)
         only_in_snapshot = place_of(cluster, 0)
         await make(cluster)
-        await overwrite(cluster, 20)
+        await overwrite(cluster)
         await asyncio.sleep(15)  # the pool has committed, and the bitmaps are clean
         assert not all_equal(cluster)
         assert (await scrub(cluster)).message.startswith("no difference")
         before, segments = data(cluster), cluster.state_of("v").segments
         metadata = next((s.index, s.map_bytes - MIB) for s in segments if s.map_bytes)
-        for segment, offset in (only_in_snapshot, place_of(cluster, 19), metadata):
+        for segment, offset in (only_in_snapshot, place_of(cluster, 39), metadata):
             flip(cluster, segment, 1, offset + 5000)
         message = (await scrub(cluster)).message
         assert message == "12.0 KiB differed and were repaired from the majority"
-        assert [legs[1] for legs in data(cluster)][1:] == [legs[1] for legs in before][1:]
+        assert data(cluster) == before
 
     simulate(body, used)
 
@@ -244,7 +273,8 @@ def test_scrub_reads_the_mappings_once_and_no_unmapped_region(
     count(FakeMd, "read_leg")
 
     async def body(cluster: SimCluster) -> None:
-        await attach_thin(cluster, 2, 800 * MIB)
+        await attach_idle(cluster, size_bytes=8 * MIB)
+        await make(cluster)
         for written in (1, 2):
             assert await cluster.checker.write(HEAD, "v", written)
             calls.clear()
@@ -255,7 +285,7 @@ def test_scrub_reads_the_mappings_once_and_no_unmapped_region(
         flip(cluster, segment, 0, offset)
         assert (await scrub(cluster)).message.startswith("4.0 KiB differ with no majority")
 
-    simulate(body, used)
+    simulate(body, partial(used, 16))
 
 
 def test_scrub_waits_while_the_mappings_are_busy(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -138,11 +138,13 @@ def _unwiped(
     the pool are mapped as they are, and parity is valid only for zeros."""
     if volume is None or segment is None or volume.pool is None or not volume.pool.unzeroed:
         return 0, 0
-    if (
-        segment.parity
-        or leg not in segment.legs
-        or segment not in pool_segments(volume.all_segments())
-    ):
+    if segment.parity or leg not in segment.legs:
+        return 0, 0
+    if segment not in pool_segments(volume.all_segments()):
+        return 0, 0
+    # A database rebuild creates the missing segments of a volume that was never attached again.
+    # Without the one that has the pool's record, the volume would be mapped onto the others.
+    if volume.epoch == 0 and not holds_pool(volume, segment):
         return 0, 0
     end_bytes = extent.length_bytes - GUARD_BYTES
     return end_bytes - (segment.length_bytes - segment.map_bytes), end_bytes

@@ -1,0 +1,58 @@
+"""Pools hide the old contents of their data space, and scrubs compare what they map."""
+
+from tools.mutants.mutant import mutant
+
+_TESTS = "tests/sim/test_unzeroed_pools.py"
+_SPECS = "vastskyd/manager/derived/desired_state.py"
+
+MUTANTS = (
+    mutant(
+        "pool-maps-unzeroed-space",
+        "the initial metadata of a volume that has grown maps old disk contents",
+        "vastskyd/head/planning/pools.py",
+        ("table, plain_bytes(spec))", "table, spec.size_bytes)"),
+        f"{_TESTS}::test_change_before_the_pool_is_first_used_exposes_nothing[growth]",
+    ),
+    mutant(
+        "pool-leaves-plain-segments-unzeroed",
+        "new legs of a segment from before the pool are not zeroed",
+        _SPECS,
+        ("pool_segments(volume.all_segments())", "volume.all_segments()"),
+        f"{_TESTS}::test_new_legs_of_segments_from_before_the_pool_are_zeroed",
+    ),
+    mutant(
+        "pool-unzeroed-without-record",
+        "a database rebuild turns a pool's unzeroed segment into part of a thick volume",
+        _SPECS,
+        ("if volume.epoch == 0 and not holds_pool(volume, segment):", "if volume.epoch < 0:"),
+        f"{_TESTS}::test_volume_that_is_rebuilt_without_its_pool_exposes_nothing",
+    ),
+    mutant(
+        "pool-leaves-parity-unzeroed",
+        "a parity array is created on legs that are not zeroed",
+        _SPECS,
+        ("if segment.parity or leg not in", "if leg not in"),
+        f"{_TESTS}::test_segments_with_parity_are_zeroed",
+    ),
+    mutant(
+        "pool-scrub-rereads-mappings",
+        "a scrub reads all mappings again for each segment",
+        "vastskyd/head/scrubber.py",
+        ("segment.scrub - segment.index", "segment.scrub"),
+        f"{_TESTS}::test_scrub_reads_the_mappings_once_and_no_unmapped_region",
+    ),
+    mutant(
+        "pool-scrub-misplaces-mappings",
+        "a scrub looks up a segment's blocks at the wrong offset of the pool",
+        "vastskyd/head/pool_scrub.py",
+        ("s.length_bytes - s.map_bytes for", "s.length_bytes for"),
+        f"{_TESTS}::test_scrub_repairs_mapped_blocks_and_ignores_the_others",
+    ),
+    mutant(
+        "pool-given-to-older-host",
+        "a host of release 0.3.0 gets an unzeroed pool",
+        "vastskyd/manager/state/node_status.py",
+        ("self.knows_unzeroed_pools if volume.pool.unzeroed else ", ""),
+        f"{_TESTS}::test_older_host_gets_no_unzeroed_pool",
+    ),
+)
