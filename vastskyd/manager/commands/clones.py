@@ -21,14 +21,17 @@ from vastskyd.manager.state.capacity import wanted_copies
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_ids import new_volume_id
+from vastskyd.manager.state.new_segments import place_for
 from vastskyd.manager.state.pools import (
+    METADATA_MIN_BYTES,
+    STEP_MIN_BYTES,
     PoolSpace,
     allocated,
     is_thin,
-    missing_space,
+    metadata_for,
+    metadata_left_bytes,
     pool_report,
     supports_unzeroed,
-    thin_space,
 )
 from vastskyd.manager.state.sector_sizes import sector_bytes
 from vastskyd.model.api.requests import CloneVolume
@@ -44,10 +47,14 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.errors import ConflictError, ExistsError
 from vastskyd.model.ids import volume_name
-from vastskyd.model.units import align_up
+from vastskyd.model.units import GRAIN_BYTES, align_up
 
 _FIRST_EPOCH = 1
 """Marks a clone as already written, since it starts with its source's data."""
+# Reported usage is rounded to a 128th of the pool, which is little from this share on.
+_EXACT_FROM_SHARE = 8
+# Thin metadata cannot be added later, and merged ranges may be much larger than the used space.
+_METADATA_SHARE = 64
 
 
 def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
@@ -71,7 +78,7 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     clone = _new_volume(context, source, name, size_bytes, request.copies)
     space = PoolSpace(0, size_bytes)
     if is_thin(source) and _supports_thin_clones(context, source):
-        space = _thin_space(context, source, pool, size_bytes)
+        space = _thin_space(context, source, pool, clone)
         unzeroed = pool.unzeroed or supports_unzeroed(context, ())
         own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed, block_bytes=pool.block_bytes)
         clone = msgspec.structs.replace(clone, pool=own)
@@ -99,13 +106,24 @@ def _supports_thin_clones(context: PlanningContext, source: Volume) -> bool:
     )
 
 
-def _thin_space(context: PlanningContext, source: Volume, pool: Pool, size_bytes: int) -> PoolSpace:
-    """Returns the pool of a thin clone. Its contents are at most as large as the source's pool,
-    including the extension that is due."""
-    report = pool_report(context, source)
-    due = None if report is None or source.growing else missing_space(source, report)
-    data_bytes = allocated(source.all_segments()).data_bytes + (due.data_bytes if due else 0)
-    return thin_space(min(size_bytes, data_bytes), pool)
+def _thin_space(context: PlanningContext, source: Volume, pool: Pool, clone: Volume) -> PoolSpace:
+    """Returns the first space of a thin clone's pool. Raises NoSpaceError if the clone may not fit.
+
+    All of that space is copied, so it includes none that is free. Unless the source's usage shows
+    how much is mapped, the clone starts too small, and its source's head reports what it needs
+    (rules/clones.py).
+    """
+    report, pool_bytes = pool_report(context, source), allocated(source.segments).data_bytes
+    used_bytes = min(
+        clone.size_bytes, align_up(pool_bytes if report is None else report.used_bytes)
+    )
+    whole_bytes = min(metadata_for(clone.size_bytes, pool.block_bytes), metadata_left_bytes(()))
+    metadata_bytes = min(align_up(used_bytes // _METADATA_SHARE), whole_bytes)
+    metadata_bytes = max(METADATA_MIN_BYTES, metadata_bytes)
+    place_for(context, clone, metadata_bytes + min(clone.size_bytes, used_bytes + STEP_MIN_BYTES))
+    is_alone = not (pool.snapshots or pool.clones or pool.backups or pool.steps)
+    is_exact = report is not None and is_alone and used_bytes >= pool_bytes // _EXACT_FROM_SHARE
+    return PoolSpace(metadata_bytes, max(GRAIN_BYTES, used_bytes if is_exact else 0))
 
 
 def _check_count(source: Volume, pool: Pool) -> None:

@@ -9,7 +9,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.geometry import with_own_layout
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.new_segments import place_more
-from vastskyd.manager.state.pools import STEP_MIN_BYTES, PoolSpace, allocated
+from vastskyd.manager.state.pools import PoolSpace, allocated
 from vastskyd.model.clone_sources import source_disk
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import SINGLE_COPY
@@ -35,7 +35,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId
 from vastskyd.model.segment_layout import guarded_length
-from vastskyd.model.units import align_up, format_size
+from vastskyd.model.units import GRAIN_BYTES, align_up, format_size
 
 
 def with_clone(pool: Pool, origin: int, clone: Volume, space: PoolSpace) -> Pool:
@@ -117,9 +117,8 @@ def _without_source(pool: Pool, device: int) -> Pool:
 
 
 def _follow_overflow(context: PlanningContext, volume: Volume, source: CloneSource) -> None:
-    """Extends a thin clone whose contents do not fit, or else deletes it. Its source may have grown
-    before the snapshot, and merged ranges include gaps. Its extents were never exported, so nobody
-    has written to it."""
+    """Extends a thin clone whose contents do not fit, or else deletes it. Only its source's head
+    knows their size. Its extents were never exported, so nobody has written to it."""
     status, clone = volume_status(context, volume), context.records.volumes.get(source.clone)
     needed_bytes = 0 if status is None else overflow_bytes(status.message, source.device)
     if clone is None or not needed_bytes:
@@ -141,9 +140,10 @@ def _extend(
     metadata is written only before a source's last step."""
     assert volume.pool is not None  # noqa: S101 - it has the source
     have = allocated(clone.segments)
-    more = PoolSpace(0, max(STEP_MIN_BYTES, align_up(needed_bytes) - have.data_bytes))
+    more = PoolSpace(0, max(GRAIN_BYTES, align_up(needed_bytes) - have.data_bytes))
     space = PoolSpace(have.metadata_bytes, have.data_bytes + more.data_bytes)
-    if tree_bytes(space.data_bytes, volume.pool.block_bytes) > space.metadata_bytes:
+    # The kernel reserves a tenth, and the tree has internal nodes.
+    if tree_bytes(space.data_bytes, volume.pool.block_bytes) > space.metadata_bytes * 4 // 5:
         raise NoSpaceError("its thin metadata is too small", hint="clone the volume again")
     pool = with_clone(volume.pool, thin_clone_devices(source.device)[0], clone, space)
     disk, offset_bytes = source_disk(volume.id, pool.last), 0

@@ -138,13 +138,18 @@ def segments_max(volume: Volume) -> int:
     return SEGMENTS_MAX if volume.pool is None else POOL_SEGMENTS_MAX
 
 
+def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Placed:
+    """Returns where more segments of the volume would be stored. Raises NoSpaceError."""
+    policy = placement_policy(context, volume.copies, volume.layout)
+    return _place(context, size_bytes, policy, lambda spaces: suitable(context, volume, spaces))
+
+
 def place_more(
     context: PlanningContext, volume: Volume, size_bytes: int, metadata_bytes: int
 ) -> tuple[Volume, tuple[Segment, ...]]:
     """Returns `new_segments` of this total size, with all legs. Raises NoSpaceError if they do not
     fit."""
-    policy = placement_policy(context, volume.copies, volume.layout)
-    placed = _place(context, size_bytes, policy, lambda spaces: suitable(context, volume, spaces))
+    placed = place_for(context, volume, size_bytes)
     count = len(volume.all_segments())
     if count + len(placed) > segments_max(volume):
         raise ConflictError(

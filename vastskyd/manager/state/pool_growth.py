@@ -26,6 +26,7 @@ from vastskyd.manager.state.geometry import full_copies, substitutes
 from vastskyd.manager.state.new_segments import Placed, segments_max, suitable
 from vastskyd.manager.state.placement import FreeSpace, find_places
 from vastskyd.manager.state.pools import (
+    METADATA_MIN_BYTES,
     PoolSpace,
     first_snapshot_spaces,
     metadata_for,
@@ -47,7 +48,6 @@ from vastskyd.model.units import MIB, align_down, format_size
 
 # Smaller extensions would use up the volume's segments.
 _DATA_MIN_BYTES = 8 * MIB
-_METADATA_MIN_BYTES = 4 * MIB
 
 
 class Extension(msgspec.Struct, frozen=True):
@@ -156,7 +156,7 @@ def _sizes(volume: Volume, report: PoolReport, missing: PoolSpace) -> Iterator[P
             yield PoolSpace(min(wanted_bytes, left_bytes), data_bytes)
         data_bytes = align_down(data_bytes // 2)
     metadata_bytes = min(missing.metadata_bytes, left_bytes)
-    while metadata_bytes >= _METADATA_MIN_BYTES:
+    while metadata_bytes >= METADATA_MIN_BYTES:
         yield PoolSpace(metadata_bytes, 0)
         metadata_bytes = align_down(metadata_bytes // 2)
 

@@ -35,6 +35,7 @@ from vastskyd.model.units import GIB, MIB, TIB, align_down, align_up, format_siz
 # Beside its own mappings, data space gets metadata for this many copies of them.
 _METADATA_COPIES = 3
 _METADATA_BASE_BYTES = 16 * MIB
+METADATA_MIN_BYTES = 4 * MIB
 _METADATA_FREE_SHARE = 4
 
 # Space that is not zeroed costs no writes, so such a pool starts with a share of its volume.
@@ -193,7 +194,8 @@ def _missing_metadata(volume: Volume, report: PoolReport) -> int:
         2 * tree_bytes(min(report.used_bytes, volume.size_bytes), report.block_bytes),
     )
     short_bytes = wanted_bytes - (report.map_size_bytes - report.map_used_bytes)
-    return align_up(max(short_bytes, report.map_size_bytes // 2)) if short_bytes > 0 else 0
+    step_bytes = max(short_bytes, report.map_size_bytes // 2, METADATA_MIN_BYTES)
+    return align_up(step_bytes) if short_bytes > 0 else 0
 
 
 def with_metadata(segments: tuple[Segment, ...], metadata_bytes: int) -> tuple[Segment, ...]:
