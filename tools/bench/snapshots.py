@@ -2,7 +2,7 @@
 --snapshots` runs it.
 
 The volume has no snapshot at first. Then it has had one, which was deleted. In the end each job
-begins with a new snapshot, so that nearly every write is the first to its block of 256 KiB.
+begins with a new snapshot, so that nearly every write is the first to its block.
 """
 
 from collections.abc import Callable, Sequence
