@@ -55,7 +55,7 @@ def create(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_js
     """Create a snapshot of one or more volumes.
 
     The volumes may be in use. Without @SNAPSHOT, the snapshot is named after the current UTC time.
-    A volume's first snapshot allocates an eighth of its size, at most 60 GiB, for later writes.
+    A volume's first snapshot allocates an eighth of its size, at most 20 GiB, for later writes.
 
     \b
     Examples:
