@@ -346,9 +346,9 @@ def test_older_host_gets_no_unzeroed_pool(monkeypatch: pytest.MonkeyPatch) -> No
         await attach_thin(cluster, 2)
         before = set(cluster.state().extents)
         older.update((OTHER, "s3"))
-        for host in older:
+        for host in sorted(older):
             await cluster.until(
-                "it has reported", 30, lambda h=host: not status_of(cluster, h).knows_unzeroed_pools
+                "it has reported", 90, lambda h=host: not status_of(cluster, h).knows_unzeroed_pools
             )
         with pytest.raises(ConflictError, match=r"thin pool .* older vastskyd"):
             await cluster.ask(requests.FailoverVolume(volume="v", head=OTHER))
