@@ -217,18 +217,29 @@ class VolumeDeviceName(msgspec.Struct, frozen=True):
         return None if match is None else VolumeDeviceName(VolumeId(match[1]), int(match[2]))
 
 
+NO_CACHE = "0"
+"""The cache id of a connection whose storage host was asked for write-back, and declined."""
+
+
 class PathName(msgspec.Struct, frozen=True):
     """A head's connection to an extent over one network. The transport stores this name in the
     kernel.
 
     `turn` numbers the leg's connections. The storage host closes all earlier connections before a
     new one is opened. Release 0.2.0 does not number its connections and always uses turn 0.
+
+    `cache` identifies the disk cache that may hold the unflushed writes of a write-back connection.
     """
 
     extent: ExtentId
     epoch: int
     network: int
     turn: int = 0
+    cache: str = ""
+
+    @property
+    def is_cached(self) -> bool:
+        return self.cache not in ("", NO_CACHE)
 
 
 def volume_dm_name(name: str) -> str:
@@ -300,6 +311,12 @@ keys of 32, 48 and 64 bytes."""
 
 def export_name(extent: ExtentId, export_key: str) -> str:
     return f"{extent}-{export_key}"
+
+
+def write_back_name(name: str) -> str:
+    """Returns the name of an export while it is in write-back mode. A head therefore cannot connect
+    to it unknowingly."""
+    return f"{name}.write-back"
 
 
 def export_key(extent: ExtentId, name: str) -> str:

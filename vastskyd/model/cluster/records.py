@@ -75,6 +75,13 @@ class Transport(StrEnum):
         return self is Transport.NBD
 
 
+class CacheMode(StrEnum):
+    """When a volume's writes become durable."""
+
+    WRITE_THROUGH = "write-through"  # before they are acknowledged
+    WRITE_BACK = "write-back"  # with the next flush, as on a local disk
+
+
 class FailureDomain(StrEnum):
     """What two copies of a segment must not share."""
 
@@ -107,7 +114,13 @@ class CaChange(SparseRecord):
 class Cluster(SparseRecord):
     """The cluster's own settings."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"ca": 1, "transport": 1, "managers": 1, "new_managers": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "ca": 1,
+        "transport": 1,
+        "managers": 1,
+        "new_managers": 1,
+        "cache": 2,
+    }
 
     id: ClusterId
     name: str
@@ -122,6 +135,8 @@ class Cluster(SparseRecord):
     """All managers, if there are several. `manager` is the leader."""
     new_managers: tuple[NodeId, ...] = ()
     """The requested managers, while they differ from the current ones."""
+    cache: CacheMode = CacheMode.WRITE_THROUGH
+    """The cache mode of new volumes."""
 
 
 class Node(SparseRecord):
@@ -488,6 +503,8 @@ class Volume(SparseRecord):
         "journals": 2,
         "last_journal": 2,
         "auto_legs": 2,
+        "cache": 2,
+        "cached": 2,
     }
 
     id: VolumeId
@@ -540,6 +557,10 @@ class Volume(SparseRecord):
     """The index of the newest journal, so that a released index is not reused soon."""
     auto_legs: bool = False
     """With parity: the number of legs grows when hosts are added."""
+    cache: CacheMode = CacheMode.WRITE_THROUGH
+    """The requested mode."""
+    cached: bool = False
+    """Its legs may hold unflushed writes, or may have lost some (manager/rules/caches.py)."""
 
     def all_segments(self) -> tuple[Segment, ...]:
         """Returns the data segments, including new ones."""

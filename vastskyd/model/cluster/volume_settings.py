@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from vastskyd.model.cluster.pools import SnapshotSchedule
-from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.records import CacheMode, Volume
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.ids import NodeId
@@ -21,6 +21,8 @@ class VolumeSettings(SparseRecord):
     schedule: SnapshotSchedule | None = None
     store: StoreSettings | None = None
     auto_legs: bool = False
+    cache: CacheMode = CacheMode.WRITE_THROUGH
+    cached: bool = False
 
 
 _NONE: Final = VolumeSettings()
@@ -28,7 +30,8 @@ _NONE: Final = VolumeSettings()
 
 def settings_of(volume: Volume) -> VolumeSettings:
     schedule = volume.schedule
-    if not (volume.standby or volume.serving or schedule or volume.auto_legs):
+    has_cache = volume.cached or volume.cache is not _NONE.cache
+    if not (volume.standby or volume.serving or schedule or volume.auto_legs or has_cache):
         return _NONE
     return VolumeSettings(
         standby=volume.standby,
@@ -36,6 +39,8 @@ def settings_of(volume: Volume) -> VolumeSettings:
         schedule=schedule and msgspec.structs.replace(schedule, failure=""),
         store=volume.store,
         auto_legs=volume.auto_legs,
+        cache=volume.cache,
+        cached=volume.cached,
     )
 
 

@@ -54,6 +54,23 @@ class EndPaths(Record):
     epoch: int
 
 
+class FlushPaths(Record):
+    """Head to storage host, instead of EndPaths if an earlier or the next connection is write-back:
+    also flush the disk, and set the export's mode. Answer: Flushed."""
+
+    extent: ExtentId
+    epoch: int
+    write_back: bool
+
+
+class Flushed(Record):
+    """`cache` identifies the disk's cache. It changes when the host reboots or the disk is plugged
+    in again. It is empty if the flush failed or the kernel has no such id; the export is then
+    write-through."""
+
+    cache: str
+
+
 class Introduce(Record):
     """Manager to node, when it has lost its records. Answer: HostInventory."""
 
@@ -210,6 +227,7 @@ _NODE_METHODS: Methods = {
     "probe": (Probe, ProbeResult),
     "ping": (Ping, Done),
     "end_paths": (EndPaths, Done),
+    "flush_paths": (FlushPaths, Flushed),
     "introduce": (Introduce, HostInventory),
     "describe_disk": (DescribeDisk, DiskDescribed),
     "read_statistics": (ReadStatistics, VolumeStatistics),

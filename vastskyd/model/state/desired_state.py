@@ -216,6 +216,7 @@ class LegSpec(SparseRecord):
         "looped_back": 2,
         "expected": 2,
         "suspect": 2,
+        "write_back": 2,
     }
 
     extent: ExtentId
@@ -245,6 +246,8 @@ class LegSpec(SparseRecord):
     the leg before starting the segment without it."""
     suspect: bool = False
     """A head that stopped uncleanly may have dropped the leg unnoticed (quorum.has_all_writes)."""
+    write_back: bool = False
+    """Connect in write-back mode."""
 
 
 class LayoutChangeSpec(SparseRecord):
@@ -272,6 +275,7 @@ class SegmentSpec(SparseRecord):
         "copies": 2,
         "rewrite_parity": 2,
         "forced": 2,
+        "cached": 2,
     }
 
     index: int
@@ -298,6 +302,9 @@ class SegmentSpec(SparseRecord):
     """Restore a failed parity array even if legs of its in-sync set are missing."""
     rewrite_parity: bool = False
     """With `scrub`: recompute the parity of mismatched rows from their data."""
+    cached: bool = False
+    """Its legs may hold unflushed writes, or may have lost some: compare their bitmaps, and drop no
+    leg without the manager."""
 
     def all_legs(self) -> tuple[LegSpec, ...]:
         return self.legs if self.change is None else (*self.legs, *self.change.legs)

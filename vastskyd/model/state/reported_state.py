@@ -145,7 +145,12 @@ class LegCondition(StrEnum):
 class LegStatus(SparseRecord):
     """A leg, as its head sees it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"away": 1, "transport": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "away": 1,
+        "transport": 1,
+        "write_back": 2,
+        "cache_lost": 2,
+    }
 
     extent: ExtentId
     condition: LegCondition
@@ -162,6 +167,10 @@ class LegStatus(SparseRecord):
     """No path works, but the leg timeout has not expired yet (see HELD)."""
     transport: Transport = Transport.NBD
     """How the leg is connected, unless it is on a disk of the head."""
+    write_back: bool = False
+    """Its connection is write-back, or is about to be."""
+    cache_lost: bool = False
+    """It may have lost acknowledged writes, and is not used again before a resync."""
 
 
 class ScrubState(StrEnum):
@@ -193,7 +202,7 @@ class ScrubStatus(SparseRecord):
 class SegmentStatus(SparseRecord):
     """A segment, as its head sees it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"change": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"change": 1, "cached": 2}
 
     index: int
     created: bool
@@ -202,6 +211,8 @@ class SegmentStatus(SparseRecord):
     scrub: ScrubStatus | None = None
     change: tuple[LegStatus, ...] = ()
     """The legs to which the segment is copied because its layout changes."""
+    cached: bool = False
+    """As in the desired state."""
 
 
 class VolumeCondition(StrEnum):
@@ -326,6 +337,7 @@ class NodeReportedState(SparseRecord):
         "mounts": 2,
         "backups": 2,
         "knows_backups": 2,
+        "write_back": 2,
     }
 
     boot_id: str
@@ -363,3 +375,5 @@ class NodeReportedState(SparseRecord):
     backups: BackupsReportedState = BackupsReportedState()
     knows_backups: bool = False
     """Whether the node's release supports backups, as a head and as a manager."""
+    write_back: bool = False
+    """Whether the node's release supports write-back caching."""

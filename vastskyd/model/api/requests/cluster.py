@@ -10,6 +10,7 @@ from vastskyd.model.api.requests.base import (
 )
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import (
+    CacheMode,
     FailureDomain,
     Role,
     Severity,
@@ -179,6 +180,14 @@ class SetClusterTransport(ChangeRequest):
 
     transport: Transport
     """The default transport for new volumes. Only `nbd` supports encryption."""
+
+
+class SetClusterCache(ChangeRequest):
+    """Sets the default cache mode."""
+
+    cache: CacheMode
+    """The cache mode of new volumes. Volumes that cannot use `write-back` fall back to
+    `write-through`."""
 
 
 class SetCopiesApart(ChangeRequest):

@@ -11,6 +11,7 @@ from vastskyd.model.api.requests.base import (
 )
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
+    CacheMode,
     Layout,
     Transport,
 )
@@ -81,7 +82,13 @@ class CountVolumes(UserRequest):
 class CreateVolume(ChangeRequest):
     """Creates a volume."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "thin": 1, "legs": 2, "auto_legs": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "transport": 1,
+        "thin": 1,
+        "legs": 2,
+        "auto_legs": 2,
+        "cache": 2,
+    }
 
     name: str
     """The volume's name. Its device will be `/dev/vastsky/NAME`."""
@@ -104,6 +111,9 @@ class CreateVolume(ChangeRequest):
     """With parity: the number of legs, each on a different host. API: 0 uses all hosts."""
     auto_legs: bool = False
     """With parity: use all hosts, and add a leg when a host is added."""
+    cache: CacheMode | None = None
+    """With `write-through`, every acknowledged write is durable. With `write-back`, only flushed
+    writes are, as on a local disk. API: Omit it for the cluster's default."""
 
 
 class RenameVolume(ChangeRequest):
@@ -220,6 +230,15 @@ class SetVolumeTransport(ChangeRequest):
     volume: str
     transport: Transport
     """The protocol that heads use to reach remote legs. Only `nbd` supports encryption."""
+
+
+class SetVolumeCache(ChangeRequest):
+    """Changes a volume's cache mode online."""
+
+    volume: str
+    cache: CacheMode
+    """With `write-through`, every acknowledged write is durable. With `write-back`, only flushed
+    writes are, as on a local disk."""
 
 
 class ServeVolume(ChangeRequest):

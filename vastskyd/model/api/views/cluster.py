@@ -7,6 +7,7 @@ from typing import ClassVar
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import (
+    CacheMode,
     Encryption,
     FailureDomain,
     Severity,
@@ -119,6 +120,7 @@ class ClusterStatus(Record):
         "volume_healths": 2,
         "volume_bytes": 2,
         "tolerated_failures": 2,
+        "default_cache": 2,
     }
 
     cluster: ClusterId
@@ -185,6 +187,8 @@ class ClusterStatus(Record):
     tolerated_failures: int | None = None
     """How many more storage hosts may fail before a volume loses data. Volumes with a single copy
     are not counted; none if there are no others, or if the manager runs an older release."""
+    default_cache: CacheMode = CacheMode.WRITE_THROUGH
+    """The cache mode of new volumes."""
 
 
 class JobList(Record):

@@ -6,6 +6,7 @@ from typing import ClassVar
 from vastskyd.model.api.views.backups import BackupStatus
 from vastskyd.model.cluster.records import (
     AttachmentState,
+    CacheMode,
     Layout,
     LegState,
     ScrubResult,
@@ -20,7 +21,7 @@ from vastskyd.model.record import Duration, PointInTime, Record
 class LegView(Record):
     """One copy of a segment, or with parity its share of the data and parity."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"offset_bytes": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"offset_bytes": 1, "write_back": 2}
 
     node: NodeId
     """The node that has the leg's disk."""
@@ -39,6 +40,8 @@ class LegView(Record):
     """The total to resync while the leg is being rebuilt, else 0."""
     offset_bytes: int = 0
     """Where the leg begins on its disk."""
+    write_back: bool = False
+    """Whether its storage host acknowledges writes before they are flushed."""
 
 
 class SegmentView(Record):
@@ -188,6 +191,8 @@ class VolumeView(Record):
         "tolerated_failures": 2,
         "clone_pending": 2,
         "clone_obstacle": 2,
+        "cache": 2,
+        "cache_note": 2,
     }
 
     id: VolumeId
@@ -266,6 +271,10 @@ class VolumeView(Record):
     later writes to its source."""
     clone_obstacle: str = ""
     """The fault of the source that keeps a pending clone from getting its snapshot, if any."""
+    cache: CacheMode = CacheMode.WRITE_THROUGH
+    """The requested cache mode."""
+    cache_note: str = ""
+    """Where and why the legs use another mode; empty if they do not."""
 
 
 class ServedAt(Record):
