@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from vastskyd.model.cluster.records import Encryption
+from vastskyd.model.device_names import write_back_name
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, InvalidError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.record import Record
@@ -139,20 +140,20 @@ def add_node(export: Export, device: str, aio: str = AIO) -> Command:
     }
 
 
-def add_export(export: Export) -> Command:
-    """Returns the command that adds the export in writethrough mode.
+def add_export(export: Export, *, write_back: bool = False) -> Command:
+    """Returns the command that adds the export.
 
-    Otherwise a storage host or disk that lost power might return without its cached writes before
-    its leg was dropped. Nothing would restore these writes, and the head's next flush would
-    succeed.
+    Only a head that checks for lost caches may get `write_back`. A storage host or disk that lost
+    power might return without its cached writes before its leg was dropped. Nothing else would
+    restore these writes, and the head's next flush would succeed.
     """
     return "block-export-add", {
         "type": "nbd",
         "id": export_id(export),
         "node-name": node_name(export.extent),
-        "name": export.name,
+        "name": write_back_name(export.name) if write_back else export.name,
         "writable": True,
-        "writethrough": True,
+        "writethrough": not write_back,
     }
 
 

@@ -248,7 +248,9 @@ class QemuExports:
         except UnreachableError:
             await self.stop_server(head)
 
-    async def end_paths(self, head: NodeId, extent: ExtentId, epoch: int) -> None:
+    async def end_paths(
+        self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
+    ) -> None:
         """Cuts the head's connections and adds the export again. A fence that comes meanwhile waits
         for the server's lock, and then removes what was added here. An earlier fence has left no
         export to add."""
@@ -263,7 +265,7 @@ class QemuExports:
                 await _cut(qmp, head, extent, END_PATHS_S)
             except DeviceError as error:
                 raise BusyError(error.message, hint=error.hint) from error
-            await _add_export(qmp, export, await _device_of(qmp, extent))
+            await _add_export(qmp, export, await _device_of(qmp, extent), write_back=write_back)
 
     async def ended(self) -> NodeId:
         return await self._deaths.next()
@@ -321,10 +323,10 @@ async def _threads(qmp: Qmp) -> list[str]:
     return io_threads.read_threads(await qmp.execute("qom-list", QMP_TIMEOUT_S, path="/objects"))
 
 
-async def _add_export(qmp: Qmp, export: Export, device: str) -> None:
+async def _add_export(qmp: Qmp, export: Export, device: str, *, write_back: bool = False) -> None:
     """The thread is named each time, because a node returns to the main thread when its export is
     removed (block.c, bdrv_root_unref_child)."""
-    command = qmp_commands.add_export(export)
+    command = qmp_commands.add_export(export, write_back=write_back)
     wanted = io_threads.thread_id(device)
     await _execute(qmp, io_threads.in_thread(command, wanted, await _threads(qmp)))
 
