@@ -95,6 +95,14 @@ class Md(Protocol):
         its path /dev/mdN. md leaves out legs that are out of date. The array is read-only until
         make_writable."""
 
+    async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
+        """Makes the next `assemble` resync every region that is dirty on any of the legs. Returns
+        the legs that have a readable superblock of the array. Does nothing if the array runs."""
+
+    async def adopt_bitmap(self, device: str, leg: str) -> bool:
+        """Makes the next `add` of a former member also copy the regions that are dirty in its own
+        bitmap. Returns False if that is impossible, and the leg needs a full resync."""
+
     def supports_parity(self) -> bool:
         """Returns whether the kernel has md's raid5 and raid6, or can load them."""
 
@@ -162,7 +170,7 @@ class Md(Protocol):
 
     async def add(self, device: str, leg: str, *, fresh: bool) -> None:
         """Adds a leg and resyncs it. If md still knows the leg and it is not `fresh`, only the
-        blocks in the bitmap are copied; otherwise all are.
+        regions written since it failed are copied; otherwise all are.
 
         A parity array rebuilds the whole leg, and is `paused` at first. This cancels a check or
         resync, and restarts the rebuild of another leg. Raises BusyError if no slot is free.

@@ -25,6 +25,7 @@ from vastskyd.kernel.md import (
     bad_blocks,
     bitmap,
     fail_leg,
+    lost_writes,
     mdadm,
     parity,
     scrub,
@@ -121,6 +122,20 @@ class LinuxMd:
             log.error("array %s: every leg has bad blocks, so all are used", name)
         how = ["--assemble", f"--uuid={mdadm.uuid(uuid)}", "--readonly", "--run", "--quiet"]
         return await self._make([*how, _NO_LOG] if all_are else how, list(whole))
+
+    async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
+        if await self._with_uuid(uuid) is not None:
+            return legs
+        act = partial(lost_writes.merge_bitmaps, uuid, legs)
+        what = f"merge the bitmaps of {', '.join(legs)}"
+        return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=f"md:{uuid}")
+
+    async def adopt_bitmap(self, device: str, leg: str) -> bool:
+        what = f"add the bitmap of {leg} to {device}"
+        act = partial(lost_writes.adopt_bitmap, sysfs.kernel_name(device), leg)
+        translated = partial(_translate_errors, what, act)
+        key = f"md:{device}"
+        return bool(await self._calls.call(translated, CALL_TIMEOUT_S, what, exclusive_key=key))
 
     def supports_parity(self) -> bool:
         if mmap.PAGESIZE != _JOURNAL_PAGE_BYTES:

@@ -158,7 +158,7 @@ def details(block: bytes) -> Details | None:
     return Details(
         number=_DEV_NUMBER.unpack_from(block, _DEV_NUMBER_AT)[0],
         events=_EVENTS.unpack_from(block, _EVENTS_AT)[0],
-        places=_state(block).placed,
+        places=state(block).placed,
         data=range(first, first + length),
         log=log,
     )
@@ -170,16 +170,18 @@ def parity_member(block: bytes, uuid: str) -> ParityMember | None:
     if found is None or whole is None or whole.array_uuid != uuid:
         return None
     _, _, _, level, _, _, _, slots = _ARRAY.unpack_from(block, _ARRAY_AT)
-    if level not in _PARITY_LEGS or _CHECKSUM.unpack_from(block, _CHECKSUM_AT) != (
-        checksum(block),
-    ):
+    if level not in _PARITY_LEGS or not is_intact(block):
         return None
     return ParityMember(
-        found.number, whole.in_array, slots, slots - _PARITY_LEGS[level], _state(block)
+        found.number, whole.in_array, slots, slots - _PARITY_LEGS[level], state(block)
     )
 
 
-def _state(block: bytes) -> ArrayState:
+def is_intact(block: bytes) -> bool:
+    return _CHECKSUM.unpack_from(block, _CHECKSUM_AT) == (checksum(block),)
+
+
+def state(block: bytes) -> ArrayState:
     (count,) = _MAX_DEV.unpack_from(block, _MAX_DEV_AT)
     count = min(count, (len(block) - _ROLES_AT) // _ROLE.size)
     (resync_from,) = _SIZE.unpack_from(block, _RESYNC_AT)
@@ -192,6 +194,10 @@ def _state(block: bytes) -> ArrayState:
 
 def has_journal(block: bytes) -> bool:
     return bool(_HEAD.unpack_from(block)[2] & _FEATURE_JOURNAL)
+
+
+def has_bitmap(block: bytes) -> bool:
+    return bool(_HEAD.unpack_from(block)[2] & _FEATURE_BITMAP)
 
 
 def bitmap_offset_bytes(block: bytes) -> int:
