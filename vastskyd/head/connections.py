@@ -1,27 +1,29 @@
 """Connects a head to its legs in the background, and retries failed connections.
 
 Before each new connection, the storage host closes the earlier ones and drains their writes, so
-none can overtake a write on the new connection. This needs no manager.
+none can overtake a write on the new connection. This needs no manager. After a write-back
+connection, it also flushes them, and proves that the disk's cache has survived.
 """
 
 import asyncio
 import logging
 import math
+import re
 from collections import defaultdict
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
 import msgspec
 
 from vastskyd.head.planning.actions import Connect
-from vastskyd.model.device_names import PathName
-from vastskyd.model.errors import OlderReleaseError, UnreachableError
+from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
+from vastskyd.model.errors import InvalidError, OlderReleaseError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
-from vastskyd.model.protocol.peer_requests import EndPaths
+from vastskyd.model.protocol.peer_requests import EndPaths, Flushed, FlushPaths
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
-from vastskyd.ports.transport import REQUEST_TIMEOUT_S, Initiator
+from vastskyd.ports.transport import REQUEST_TIMEOUT_S, Initiator, LegPath
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -34,6 +36,7 @@ _ROUND_S = 0.5
 _END_PATHS_TIMEOUT_S = 8.0
 # The limit of concurrent requests per storage host, so that a slow host does not delay others.
 _ASKED_AT_ONCE = 4
+_CACHE_ID = re.compile(r"[0-9a-f]{16}")
 
 
 def retry_pause_s(failures: int) -> float:
@@ -90,6 +93,7 @@ class Connections:
         self._changed = changed
         self._attempts: dict[_LegKey, _Attempt] = {}
         self._made: dict[_LegKey, _Made] = {}
+        self._lost: set[PathName] = set()
         self._asking: defaultdict[NodeId, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(_ASKED_AT_ONCE)
         )
@@ -102,6 +106,13 @@ class Connections:
     def first_attempts(self) -> frozenset[_LegKey]:
         """Returns the legs that are being connected, and have had no failure so far."""
         return frozenset(key for key, attempt in self._attempts.items() if not attempt.failures)
+
+    def lost_caches(self, paths: Iterable[LegPath]) -> frozenset[PathName]:
+        """Returns those of the host's connections whose unflushed writes may be lost. After a
+        restart, the next attempt to connect finds them again."""
+        if self._lost:
+            self._lost &= {path.name for path in paths}
+        return frozenset(self._lost)
 
     async def stop(self) -> None:
         tasks = [attempt.task for attempt in self._attempts.values()]
@@ -166,54 +177,65 @@ class Connections:
         )
 
     async def _connect_once(self, action: Connect) -> None:
-        address = await self._end_paths(action)
+        address, cache = await self._end_paths(action)
+        if lost := {path for path in action.cached if path.cache != cache}:
+            log.warning("leg %s: its disk may have lost unflushed writes", action.extent)
+            self._lost |= lost
+            return
+        cache = (cache or NO_CACHE) if action.write_back else ""
         by_answer = sorted(action.endpoints, key=lambda endpoint: endpoint.address != address)
         for endpoint in by_answer:
             try:
-                await self._connect_by(endpoint, action)
+                await self._connect_by(endpoint, action, cache)
             except UnreachableError:
                 if endpoint is by_answer[-1]:
                     raise
             else:
                 return
 
-    async def _end_paths(self, action: Connect) -> str:
-        """Asks the storage host to close earlier connections.
+    async def _end_paths(self, action: Connect) -> tuple[str, str]:
+        """Asks the storage host to close earlier connections. Returns the address at which it
+        answered, and the id of the disk's cache if that is needed and known.
 
-        Returns the address at which it answered, or an empty string if it runs release 0.2.0, which
-        lacks this request.
+        Release 0.3.0 knows only the second request, and 0.2.0 neither.
         """
+        extent, epoch = action.extent, action.epoch
+        requests: list[FlushPaths | EndPaths] = [EndPaths(extent=extent, epoch=epoch)]
+        if action.write_back or action.cached:
+            requests.insert(0, FlushPaths(extent=extent, epoch=epoch, write_back=action.write_back))
         addresses = tuple(endpoint.address for endpoint in action.endpoints)
-        request = EndPaths(extent=action.extent, epoch=action.epoch)
+        port = action.port or self._port
         async with self._asking[action.server]:
-            try:
-                _, address = await self._peers.reach(
-                    action.server,
-                    addresses,
-                    action.port or self._port,
-                    request,
-                    _END_PATHS_TIMEOUT_S,
-                )
-            except OlderReleaseError as error:
-                log.debug("%s", error.message)
-                return ""
-        return address
+            for request in requests:
+                try:
+                    answer, address = await self._peers.reach(
+                        action.server, addresses, port, request, _END_PATHS_TIMEOUT_S
+                    )
+                except InvalidError as error:
+                    if isinstance(request, EndPaths) and not isinstance(error, OlderReleaseError):
+                        raise
+                    log.debug("%s", error.message)
+                else:
+                    cache = answer.cache if isinstance(answer, Flushed) else ""
+                    return address, cache if _CACHE_ID.fullmatch(cache) else ""
+        return "", ""
 
-    def _timeout_s(self, key: _LegKey) -> int:
+    def _timeout_s(self, key: _LegKey, *, switches: bool) -> int:
         """Returns the request timeout. It doubles if the last connection was short-lived."""
         last = self._made.get(key)
         if last is None or self._clock.monotonic_s() - last.at_s >= _LASTED_S:
             return REQUEST_TIMEOUT_S
-        return min(_TIMEOUT_MAX_S, 2 * last.timeout_s)
+        return last.timeout_s if switches else min(_TIMEOUT_MAX_S, 2 * last.timeout_s)
 
-    async def _connect_by(self, endpoint: Endpoint, action: Connect) -> None:
+    async def _connect_by(self, endpoint: Endpoint, action: Connect, cache: str) -> None:
         key, network = (action.extent, action.epoch), endpoint.network
-        timeout_s = self._timeout_s(key)
+        timeout_s = self._timeout_s(key, switches=action.switches)
         source = self._addresses[network] if network < len(self._addresses) else ""
+        path = PathName(action.extent, action.epoch, network, action.turn, cache)
         await self._initiator.connect(
-            PathName(action.extent, action.epoch, network, action.turn),
+            path,
             endpoint,
-            action.export_name,
+            write_back_name(action.export_name) if path.is_cached else action.export_name,
             action.encryption,
             action.server,
             source,

@@ -14,7 +14,7 @@ from vastskyd.head.planning.observed import (
 )
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import LegState
-from vastskyd.model.device_names import LegName
+from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.md import MemberState
@@ -41,7 +41,8 @@ class _Watched:
     `losses` counts how often such a new path was lost. `dead` holds the connections whose requests
     were aborted. `refused`: md has just failed the leg although it has a path, so its disk returned
     an error. That error is remembered from `refused_s` until the leg has been in sync again for a
-    while.
+    while. `write_back` is the mode that was requested for its path, and `has_failed` says that a
+    request has failed in that mode.
     """
 
     since_s: float | None = None
@@ -54,6 +55,8 @@ class _Watched:
     refused: bool = False
     refused_s: float | None = None
     whole_s: float | None = None
+    write_back: bool = False
+    has_failed: bool = False
 
 
 class Watching(msgspec.Struct, frozen=True):
@@ -107,8 +110,15 @@ class LegMonitor:
         )
         return min((end_s for end_s in ends if end_s > now_s), default=float("inf"))
 
-    def look(self, observed: ObservedDevices, desired: HeadDesiredState, now_s: float) -> Watching:
-        """Updates the history from the current observation, and returns the resulting decisions."""
+    def look(
+        self,
+        observed: ObservedDevices,
+        desired: HeadDesiredState,
+        now_s: float,
+        lost_caches: frozenset[PathName] = frozenset(),
+    ) -> Watching:
+        """Updates the history from the current observation, and returns the resulting decisions.
+        `lost_caches` are the connections whose unflushed writes may be lost."""
         paths = {kernel_name(path.device): path for path in observed.paths}
         self._watched = {
             key: watched
@@ -124,6 +134,9 @@ class LegMonitor:
         for extent, leg in observed.legs.items():
             patience_s = self._timeout_s(extent)
             watched = self._watched.setdefault((extent, leg.name.epoch), _Watched())
+            if (lost := _lost_cache(watched, leg, observed, lost_caches)) is not None:
+                failures[extent] = lost
+                continue
             if watched.broken and extent in alone and not leg.queues_io:
                 # Its users got errors. There is no other leg to use, so it is retried.
                 watched = self._watched[extent, leg.name.epoch] = _Watched()
@@ -145,7 +158,8 @@ class LegMonitor:
             for segment in spec.active_segments():
                 for wanted in segment.all_legs():
                     if wanted.condemned:
-                        failures[wanted.extent] = LegFailure(True, "its disk is lost")
+                        was_lost = wanted.extent in failures and failures[wanted.extent].cache_lost
+                        failures[wanted.extent] = LegFailure(True, "its disk is lost", was_lost)
         return Watching(failures, tuple(cut), tuple(revive))
 
     def _try_again(self, watched: _Watched, leg: ObservedLeg, now_s: float) -> bool:
@@ -167,6 +181,10 @@ class LegMonitor:
         ended, watched.dead = watched.dead, dead
         cut = [paths[name].device for name in sorted(dead - ended)]
         if any(name not in leg.failed for name in live):
+            write_back = any(paths[name].name.cache for name in live)
+            if write_back is not watched.write_back:  # the old path was ended on purpose
+                watched.write_back = write_back
+                watched.since_s, watched.back_s, watched.losses = None, None, 0
             if watched.since_s is not None and watched.back_s is None:
                 watched.back_s = now_s
             if watched.back_s is not None and now_s >= watched.back_s + _STEADY_S:
@@ -186,6 +204,26 @@ class LegMonitor:
             watched.broken = True
             return cut
         return cut + [paths[name].device for name in live]
+
+
+def _lost_cache(
+    watched: _Watched, leg: ObservedLeg, observed: ObservedDevices, lost: frozenset[PathName]
+) -> LegFailure | None:
+    """Returns the failure of a write-back leg that may lack writes which it has acknowledged.
+
+    A request that failed is never retried: it may be a flush, whose second attempt would find an
+    empty cache and succeed.
+    """
+    cached = [path for path in observed.paths_of(leg) if path.name.is_cached]
+    if not cached:
+        return None
+    if leg.queues_io and observed.array_with(leg) is not None:
+        watched.has_failed |= any(p.alive and kernel_name(p.device) in leg.failed for p in cached)
+    if watched.has_failed:
+        return LegFailure(True, "its server returns I/O errors", cache_lost=True)
+    if any(path.name in lost for path in cached):
+        return LegFailure(False, "its disk may have lost unflushed writes", cache_lost=True)
+    return None
 
 
 def _follow_refusals(

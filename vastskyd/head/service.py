@@ -244,7 +244,8 @@ class HeadRole:
         revision: int,
     ) -> Mapping[VolumeId, Plan]:
         """Plans every volume and starts its next actions. Returns the plans."""
-        seen = self._monitor.look(observed, desired, self._clock.monotonic_s())
+        lost = self._connections.lost_caches(observed.paths)
+        seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost)
         for device in seen.cut:
             self._cut(device)
         for leg in seen.revive:

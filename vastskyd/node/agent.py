@@ -276,7 +276,7 @@ class NodeAgent:
         parts["transports"] = self._kernel.initiator.transports()
         parts["targets"] = tuple(Transport)
         parts["layouts"] = tuple(Layout)
-        parts["knows_backups"] = True
+        parts["knows_backups"] = parts["write_back"] = True
         parts["pools"] = parts["thin_clones"] = parts["mounts"] = True
         parts["unzeroed_pools"] = True
         parts["can_manage"] = self._can_manage()

@@ -42,6 +42,8 @@ if TYPE_CHECKING:
 _Changed = Callable[[NodeId, bool], None]
 _Around = Callable[[Handler, _Changed], tuple[Handler, _Changed]]
 
+_StorageRequest = peer_requests.EndPaths | peer_requests.FlushPaths | peer_requests.DescribeDisk
+
 
 class Ports(msgspec.Struct, frozen=True):
     """The host's implementations of all ports. Only a manager has `database` and `issuer`, and
@@ -293,7 +295,7 @@ class ClusterNode:
     async def _route(self, peer: NodeId, request: Record) -> Record:
         if isinstance(request, peer_requests.StartMember):
             return await self._start_member(peer, request)
-        if isinstance(request, peer_requests.EndPaths | peer_requests.DescribeDisk):
+        if isinstance(request, _StorageRequest):
             return await self._route_to_storage(peer, request)
         if isinstance(request, peer_requests.ReadBackups):
             if peer not in self.managers.hosts or self._head is None:
@@ -313,14 +315,17 @@ class ClusterNode:
         await self._members.start(request.membership)
         return requests.Done()
 
-    async def _route_to_storage(
-        self, peer: NodeId, request: peer_requests.EndPaths | peer_requests.DescribeDisk
-    ) -> Record:
+    async def _route_to_storage(self, peer: NodeId, request: _StorageRequest) -> Record:
         if self._storage is None:
             raise NotFoundError(f"{self.identity.node} does not have the storage role")
         if isinstance(request, peer_requests.EndPaths):
             await self._storage.end_paths(peer, request.extent, request.epoch)
             return requests.Done()
+        if isinstance(request, peer_requests.FlushPaths):
+            cache = await self._storage.flush_paths(
+                peer, request.extent, request.epoch, write_back=request.write_back
+            )
+            return peer_requests.Flushed(cache=cache)
         if peer not in self.managers.hosts:
             raise DeniedError(f"{peer} is not the manager")
         return peer_requests.DiskDescribed(description=self._storage.description(request.disk))

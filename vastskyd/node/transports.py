@@ -116,12 +116,14 @@ class HostTarget:
         for each in self._all.values():
             await each.remove(head, extent)
 
-    async def end_paths(self, head: NodeId, extent: ExtentId, epoch: int) -> None:
+    async def end_paths(
+        self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
+    ) -> None:
         """Closes the head's connections to the extent. If it is not exported at all, the NBD target
         raises NotFoundError."""
         served = {export.extent: export.transport for export in await self.exports()}
         transport = served.get(extent, Transport.NBD)
-        await self._all[transport].end_paths(head, extent, epoch)
+        await self._all[transport].end_paths(head, extent, epoch, write_back=write_back)
 
     async def servers(self) -> tuple[NodeId, ...]:
         return await self._nbd.servers()

@@ -96,6 +96,10 @@ class Disks(Protocol):
         """Makes the disk acknowledge a write only when it is durable. Raises DeviceError if it
         cannot. A reset may clear the setting."""
 
+    async def flush_extent(self, device: str) -> str:
+        """Flushes the disk below an extent's device, and then returns that disk's `sequence`.
+        Returns an empty string if the flush fails. Raises LateError if it takes too long."""
+
 
 class Smart(Protocol):
     """Reads the SMART data of disks."""

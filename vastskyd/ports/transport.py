@@ -109,9 +109,14 @@ class ExtentTarget(Protocol):
         """Removes the export and closes its connections. When it returns, no more I/O reaches the
         device."""
 
-    async def end_paths(self, head: NodeId, extent: ExtentId, epoch: int) -> None:
+    async def end_paths(
+        self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
+    ) -> None:
         """Closes the head's connections to the extent. When it returns, no I/O from them can reach
         the device, and the head can reconnect.
+
+        With `write_back`, an NBD export flushes only when asked to, and is reached by its
+        `write_back_name`, until the next call.
 
         Raises NotFoundError if the extent is not served to the head at this epoch, and BusyError if
         the disk still has requests in flight; retry then.

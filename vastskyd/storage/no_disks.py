@@ -41,6 +41,9 @@ class NoDisks:
     async def turn_off_write_cache(self, path: str) -> None:
         raise _none(path)
 
+    async def flush_extent(self, device: str) -> str:
+        raise _none(device)
+
 
 def _none(path: str) -> NotFoundError:
     return NotFoundError(f"this host does not have the storage role, and does not use {path}")

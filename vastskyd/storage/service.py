@@ -1,9 +1,10 @@
 """Runs the storage role: makes this host's disks, extents and exports match the desired state."""
 
 import asyncio
+import hashlib
 import logging
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import msgspec
 
@@ -327,17 +328,37 @@ class StorageRole:
 
     # --- exports ------------------------------------------------------------------------
 
-    async def end_paths(self, head: NodeId, extent: ExtentId, epoch: int) -> None:
+    async def end_paths(
+        self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
+    ) -> None:
         """Cuts the head's old connections to the extent, so that it can connect again. The export
         itself names the head, so this works before a desired state is received."""
         try:
-            await self._exports.end_paths(head, extent, epoch)
+            await self._exports.end_paths(head, extent, epoch, write_back=write_back)
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             # The export may be gone now. The next pass adds it again.
             self._converged = None
             self._changed()
             what = f"end the connections to extent {extent}"
             raise as_vastsky_error(what, raised) from None
+
+    async def flush_paths(
+        self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool
+    ) -> str:
+        """Cuts the head's old connections, makes their writes durable, and returns the id of the
+        disk's cache (peer_requests.Flushed).
+
+        The head's own next flush would not do: a restarted export server skips flushes until it has
+        written (QEMU, block/io.c, bdrv_co_flush).
+        """
+        await self.end_paths(head, extent, epoch, write_back=write_back)
+        name = extent_dm_name(extent)
+        found = [each.device for each in await self._kernel.dm.devices() if each.name == name]
+        if found and (sequence := await self._disks.flush_extent(found[0])):
+            return hashlib.sha256(f"{self._kernel.boot_id()} {sequence}".encode()).hexdigest()[:16]
+        if write_back:
+            await self.end_paths(head, extent, epoch)
+        return ""
 
     async def _stop_stuck_servers(self) -> None:
         servers = await self._exports.servers()
@@ -479,11 +500,20 @@ class StorageRole:
                 target = LinearTarget(enrolled.path, record.offset_bytes, record.length_bytes)
                 # After a disk was unplugged and plugged in, its extents still use the old device.
                 if mapped.get(name) != (enrolled.block.kernel_name,):
+                    if name in mapped:
+                        await self._cut_cached_paths(spec)
                     await self._kernel.dm.ensure_linear(
                         name, extent_dm_uuid(spec.id), (target,), public=False
                     )
             elif name in mapped:
                 await self._kernel.dm.remove(name)
+
+    async def _cut_cached_paths(self, spec: ExtentSpec) -> None:
+        """Makes the head reconnect. An idle write-back connection would otherwise continue on a
+        disk that has lost its cache."""
+        if spec.head is not None and spec.transport is Transport.NBD:
+            with suppress(NotFoundError):
+                await self._exports.end_paths(spec.head, spec.id, spec.epoch)
 
     async def _unmap_unknown(
         self, desired: StorageDesiredState, devices: tuple[DmDevice, ...]

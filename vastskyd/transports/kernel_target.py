@@ -88,7 +88,9 @@ class KernelTarget:
             if error is not None:
                 raise error
 
-    async def end_paths(self, head: NodeId, extent: ExtentId, epoch: int) -> None:
+    async def end_paths(
+        self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
+    ) -> None:
         """Replaces the target with a new one.
 
         On a timeout, the old one is still removed, and the storage role adds the export again.

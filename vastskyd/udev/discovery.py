@@ -147,6 +147,11 @@ class LinuxDisks:
         act = partial(write_cache.turn_off, path)
         await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
 
+    async def flush_extent(self, device: str) -> str:
+        what = f"flush {device}"
+        act = partial(write_cache.flush_extent, device)
+        return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
+
     async def _read_links(self) -> None:
         """Reads the disks' persistent names. If that fails, the previous names stay."""
         what = "list disk links"

@@ -1,8 +1,9 @@
-"""Disables the volatile write caches of disks.
+"""Disables or flushes the volatile write caches of disks.
 
 The kernel's iSCSI and NVMe targets acknowledge a write that is still in the disk's cache, and md
 ignores a failed flush (drivers/md/md.c, md_end_flush). Either way a leg could lose acknowledged
-writes unnoticed. The NBD export servers flush each write instead.
+writes unnoticed. The NBD export servers flush each write instead, unless a head asks for
+write-back.
 
 A reset can enable the cache again, so the disk is asked each time, and the kernel keeps sending
 flushes to it.
@@ -16,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from vastskyd.kernel import sysfs
+from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.devicemapper import active_table, ioctl
 from vastskyd.model.device_names import parse_extent_uuid
 from vastskyd.model.errors import DeviceError
@@ -63,6 +64,18 @@ def turn_off(path: str) -> None:
             hint="move the volumes to other disks, or use NBD:"
             " `vastskyctl volume set NAME --transport nbd`",
         )
+
+
+def flush_extent(device: str) -> str:
+    """Flushes the disk below the extent's device, and returns its sequence number; empty if the
+    flush fails."""
+    with direct_io.opened(device, os.O_RDONLY) as fd:
+        try:
+            os.fsync(fd)
+        except OSError:
+            return ""
+    below = sysfs.names(_CLASS / sysfs.kernel_name(device) / "slaves")
+    return sysfs.sequence(_CLASS / below[0]) if below else ""
 
 
 def _is_through(device: Path) -> bool:

@@ -9,6 +9,7 @@ from vastskyd.model.device_names import (
     ChangeName,
     LegName,
     MirrorName,
+    PathName,
     PoolName,
     VolumeDeviceName,
     array_uuid,
@@ -27,6 +28,9 @@ class Connect(msgspec.Struct, frozen=True):
     `server` has closed the earlier connections. `port` is its vastskyd's (0: same as here).
 
     `Connections` runs this in the background: an unresponsive host must not delay other legs.
+
+    `cached` are the earlier write-back connections. If the disk has lost the cache of one, the leg
+    is not connected. `switches`: the leg works, and only its cache mode changes.
     """
 
     extent: ExtentId
@@ -37,6 +41,9 @@ class Connect(msgspec.Struct, frozen=True):
     encryption: Encryption
     server: NodeId
     port: int = 0
+    write_back: bool = False
+    cached: tuple[PathName, ...] = ()
+    switches: bool = False
 
 
 class DeviceAction(msgspec.Struct, frozen=True):
@@ -127,22 +134,30 @@ class CreateArray(DeviceAction, frozen=True):
 
 
 class AssembleArray(DeviceAction, frozen=True):
+    """`cached`: any of the legs may have lost unflushed writes."""
+
     volume: VolumeId
     segment: int
     legs: tuple[str, ...]
+    cached: bool = False
 
     async def run(self, kernel: Kernel) -> None:
         uuid, name = _array_names(self.volume, self.segment)
-        await kernel.md.assemble(uuid, name, self.legs)
+        legs = await kernel.md.merge_bitmaps(uuid, self.legs) if self.cached else self.legs
+        if not legs:
+            raise DeviceError(f"no leg of segment {self.segment} has a readable md superblock")
+        await kernel.md.assemble(uuid, name, legs)
 
 
 class FindArray(CreateArray, frozen=True):
     """Assembles the array from the legs that carry its superblock, or creates it if none does. For
     a segment whose records do not say whether its array was ever created."""
 
+    cached: bool = False
+
     async def run(self, kernel: Kernel) -> None:
         if legs := await former_members(kernel, array_uuid(self.volume, self.segment), self.legs):
-            await AssembleArray(self.volume, self.segment, legs).run(kernel)
+            await AssembleArray(self.volume, self.segment, legs, self.cached).run(kernel)
         else:
             await super().run(kernel)
 
@@ -158,6 +173,7 @@ class AddMember(DeviceAction, frozen=True):
     """Adds a leg to the array.
 
     It gets a full resync unless it was a member of this array before, and the array has a bitmap.
+    `cached`: it may have lost writes that it had acknowledged.
     """
 
     array: str
@@ -165,10 +181,13 @@ class AddMember(DeviceAction, frozen=True):
     extent: ExtentId
     volume: VolumeId
     number: int
+    cached: bool = False
 
     async def run(self, kernel: Kernel) -> None:
         uuid = array_uuid(self.volume, self.number)
         fresh = not await former_members(kernel, uuid, (self.leg,))
+        if self.cached and not fresh:
+            fresh = not await kernel.md.adopt_bitmap(self.array, self.leg)
         await kernel.md.add(self.array, self.leg, fresh=fresh)
 
 

@@ -18,6 +18,7 @@ from vastskyd.head.planning.actions import (
     MoveVolume,
     RenameVolume,
     SetUpMultipath,
+    UnmapLeg,
 )
 from vastskyd.head.planning.layout_changes import (
     Target,
@@ -30,7 +31,7 @@ from vastskyd.head.planning.layouts.array_legs import is_complete
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.layouts.parity import is_starting, open_journals
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
-from vastskyd.head.planning.leg_paths import choose_path, connect, is_spare
+from vastskyd.head.planning.leg_paths import choose_path, connect, has_other_mode, is_spare
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
@@ -48,6 +49,7 @@ from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
 from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.md import MemberState
+from vastskyd.ports.transport import LegPath
 
 
 class Plan(msgspec.Struct, frozen=True):
@@ -257,19 +259,30 @@ def _reach_legs(draft: Draft, segment: ObservedSegment, *, only_queueing: bool =
         seen = observed.legs.get(leg.extent)
         if only_queueing and (seen is None or not seen.queues_io or leg.extent in draft.failures):
             continue
+        failure = draft.failures.get(leg.extent)
+        if seen is not None and failure is not None and failure.cache_lost:
+            if not (seen.queues_io or observed.array(spec.id, segment.spec)):
+                draft.actions.append(UnmapLeg(seen.name))  # no array has used it yet
+            continue
         path = choose_path(spec, leg, observed)
-        if path is None:
+        if path is None or (spec.attached and _switches_mode(leg, path, seen)):
             action = connect(spec, leg, observed, index)
             draft.actions += [] if action is None else [action]
             continue
         if seen is not None and _is_failed_member(segment, seen, observed):
             continue  # it stays without queueing until md has removed it
-        broken = leg.extent in draft.failures and draft.failures[leg.extent].broken
+        broken = failure is not None and failure.broken
         if not broken and (
             seen is None or not seen.queues_io or seen.paths != (kernel_name(path.device),)
         ):
             name = LegName(spec.id, segment.spec.index, leg.extent, spec.epoch)
             draft.actions.append(SetUpMultipath(name, (path.device,), leg.length_bytes))
+
+
+def _switches_mode(leg: LegSpec, path: LegPath, seen: ObservedLeg | None) -> bool:
+    if seen is None or not has_other_mode(leg, path):
+        return False
+    return seen.queues_io and not seen.failed and seen.paths == (kernel_name(path.device),)
 
 
 def _is_failed_member(

@@ -89,6 +89,7 @@ def find_target(draft: Draft, segment: SegmentSpec) -> Target | None:
         change=None,
         parity=change.parity,
         copies=len(legs),
+        cached=False,
     )
     spec = msgspec.structs.replace(draft.spec, segments=(new,))
     own = dataclasses.replace(draft, spec=spec, is_target=True)

@@ -34,7 +34,8 @@ def choose_path(spec: VolumeSpec, leg: LegSpec, observed: ObservedDevices) -> Le
     if local and not leg.endpoints and (not leg.looped_back or local[0] in used):
         return local[0]
     last = max((path.name.turn for path in used), default=0)
-    fresh = [path for path in live if path.name.network >= 0 and path.name.turn > last]
+    allowed = [path for path in live if leg.write_back or not path.name.is_cached]
+    fresh = [path for path in allowed if path.name.network >= 0 and path.name.turn > last]
     if fresh:
         return max(fresh, key=lambda path: path.name.turn)
     given_up = frozenset[str]() if seen is None else seen.failed
@@ -45,7 +46,7 @@ def choose_path(spec: VolumeSpec, leg: LegSpec, observed: ObservedDevices) -> Le
 def connect(
     spec: VolumeSpec, leg: LegSpec, observed: ObservedDevices, index: int
 ) -> Connect | None:
-    """Returns the action that connects a leg without a working path, or None if it is unreachable.
+    """Returns the action that gives a leg a new connection, or None if it is unreachable.
 
     The legs of a segment prefer different networks, so that two copies use both. Networks on which
     a connection has just died come last.
@@ -65,7 +66,16 @@ def connect(
         encryption=spec.encryption,
         server=leg.node,
         port=leg.port,
+        write_back=leg.write_back,
+        cached=tuple(path.name for path in ours if path.name.is_cached),
+        switches=any(path.alive for path in ours),
     )
+
+
+def has_other_mode(leg: LegSpec, path: LegPath) -> bool:
+    """Returns whether the leg needs a new connection to get its cache mode. A storage host that has
+    declined write-back is not asked again."""
+    return not path.name.cache if leg.write_back else path.name.is_cached
 
 
 def legs_changed(actions: Iterable[Action]) -> frozenset[LegName]:

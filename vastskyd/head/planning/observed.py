@@ -204,6 +204,10 @@ class ObservedDevices:
         """Returns whether the leg is on a disk of this host."""
         return any(path.name.network < 0 for path in self.paths_of(leg))
 
+    def is_cached(self, leg: ObservedLeg) -> bool:
+        """Returns whether the leg's connection is write-back, or was until it ended."""
+        return any(path.name.is_cached for path in self.paths_of(leg))
+
     def transport(self, leg: ObservedLeg) -> Transport:
         """Returns how the leg is connected."""
         return next((path.transport for path in self.paths_of(leg)), Transport.NBD)
@@ -246,10 +250,12 @@ class ObservedDevices:
 
 
 class LegFailure(msgspec.Struct, frozen=True):
-    """Why the head no longer waits for a leg. `broken`: its disk has a problem, not the network."""
+    """Why the head no longer waits for a leg. `broken`: its disk has a problem, not the network.
+    `cache_lost`: it may lack writes that it has acknowledged, and must get no working path."""
 
     broken: bool
     message: str
+    cache_lost: bool = False
 
 
 def needed_members(array: MdArray) -> int:
@@ -306,7 +312,10 @@ class ObservedSegment(msgspec.Struct, frozen=True):
 
     def status(self) -> SegmentStatus:
         return SegmentStatus(
-            index=self.spec.index, created=self.created, legs=tuple(self.statuses.values())
+            index=self.spec.index,
+            created=self.created,
+            legs=tuple(self.statuses.values()),
+            cached=self.spec.cached,
         )
 
 

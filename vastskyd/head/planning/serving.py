@@ -50,6 +50,8 @@ def service_goal(
         return ServiceGoal(reason="it is no longer served")
     if device is None or device.broken_off or not device.usable:
         return None
+    if _has_cached_paths(spec, observed):
+        return None  # clients outlive a head, and would not notice that unflushed writes were lost
     settings = serving.digest()
     if serving.mount is None:
         return ServiceGoal(ServedVolume(spec.id, device.device, serving), settings=settings)
@@ -72,6 +74,11 @@ def service_goal(
     refusal = unlisted and f"serve.units in this head's vastskyd.toml does not list {unlisted}"
     digest = "" if objects is None else objects.digest()
     return ServiceGoal(served, settings=settings, objects=digest, refusal=refusal)
+
+
+def _has_cached_paths(spec: VolumeSpec, observed: ObservedDevices) -> bool:
+    legs = (leg for segment in spec.segments for leg in segment.all_legs())
+    return any(path.name.is_cached for leg in legs for path in observed.paths_to(leg.extent))
 
 
 def _versions(spec: VolumeSpec, observed: ObservedDevices) -> tuple[PreviousVersion, ...]:

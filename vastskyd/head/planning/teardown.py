@@ -93,9 +93,10 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     # When those fail, md acknowledges these writes, so the writers are killed before that.
     used = [leg for leg in legs if leg.queues_io or leg.paths]
     first = [leg for leg in used if observed.works(leg)]
-    if observed.parity_arrays(volume):
+    if observed.parity_arrays(volume) or any(map(observed.is_cached, legs)):
         # md would record these failures on the legs that still work, and a parity array with too
-        # many of them does not assemble again. So no leg fails until none can be written.
+        # many of them does not assemble again. It would also acknowledge a flush that reached no
+        # write-back leg. So no leg fails until none can be written.
         released += [HoldLegIo(leg.name) for leg in first]
         first = []
     released += [FailLegIo(leg.name) for leg in first]

@@ -155,5 +155,6 @@ def _new_volume(
         created_s=context.wall_s,
         sector_bytes=sector_bytes(context, source),
         transport=source.transport,
+        cache=source.cache,
         auto_legs=source.auto_legs and not copies,
     )

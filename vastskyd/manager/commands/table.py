@@ -5,6 +5,7 @@ from typing import Any
 
 from vastskyd.manager.commands import (
     backups,
+    caches,
     clones,
     copies,
     disks,
@@ -50,6 +51,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.RenameVolume: growth.rename_volume,
         requests.SetCopies: copies.set_copies,
         requests.SetLayout: copies.set_layout,
+        requests.SetVolumeCache: caches.set_volume_cache,
         requests.SetVolumeTransport: transports.set_volume_transport,
         requests.ServeVolume: serving.serve_volume,
         requests.ServeMount: mounts.serve_mount,
@@ -100,6 +102,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.RemoveNode: nodes.remove_node,
         # The cluster
         requests.SetCopiesApart: nodes.set_copies_apart,
+        requests.SetClusterCache: caches.set_cluster_cache,
         requests.SetClusterTransport: transports.set_cluster_transport,
         requests.SetManagers: managers.set_managers,
         requests.CancelJob: jobs.cancel_job,

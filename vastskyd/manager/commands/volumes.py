@@ -5,6 +5,7 @@ Each function validates the request and changes the records. The rules and the n
 
 import msgspec
 
+from vastskyd.manager.commands.caches import check_cache
 from vastskyd.manager.commands.copies import (
     check_layout,
     check_raid456,
@@ -100,7 +101,10 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         transport=transport,
         pool=pool,
         auto_legs=request.auto_legs,
+        cache=request.cache or context.records.the_cluster().cache,
     )
+    if request.cache is not None:  # the default falls back to write-through instead
+        check_cache(context, volume)
     volume, segments = new_segments(context, volume, placed, metadata_bytes)
     context.records.put(msgspec.structs.replace(volume, segments=segments))
     total_bytes = sum(extent.length_bytes for each in placed for extent in each.all_extents())
@@ -227,6 +231,8 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
         check_raid456(context, head.id)
     if status.report is not None and not status.knows_pool_of(volume):
         raise older_release([head.id], f"the thin pool of volume {volume.name}")
+    if status.report is not None and volume.cached and not status.knows_write_back:
+        raise older_release([head.id], "write-back")
     if status.report is not None and not status.knows_layouts_of(volume):
         is_parity = volume.journals and status.knows(volume.layout)
         raise older_release([head.id], "parity" if is_parity else f"layout {volume.layout}")

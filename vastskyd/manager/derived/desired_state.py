@@ -5,6 +5,7 @@ from vastskyd.manager.rules.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.migration import leg_to_drop
 from vastskyd.manager.rules.redundancy import is_condemned
 from vastskyd.manager.state.backups import has_readers
+from vastskyd.manager.state.caches import is_cached, is_write_back
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import has_rebooted, is_readable, may_have_suspects
 from vastskyd.manager.state.node_status import was_exported
@@ -278,6 +279,7 @@ def volume_spec(
             else _change_spec(context, head, volume, attachment, segment, segment.change),
             parity=segment.parity,
             copies=segment.copies,
+            cached=is_cached(volume, segment),
             forced=is_forced and segment.parity is not None,
             rewrite_parity=scrub is not None
             and scrub.rewrite_parity
@@ -448,6 +450,7 @@ def _leg_spec(
         looped_back=own and not local,
         expected=is_starting and node_status.online and node_status.seen,
         suspect=_is_suspect(context, volume, attachment, segment, node.id),
+        write_back=volume.cached and is_write_back(volume, segment, leg, is_own=own),
     )
 
 

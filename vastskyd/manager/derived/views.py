@@ -112,6 +112,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         jobs_running=sum(job.state is JobState.RUNNING for job in state.jobs.values()),
         copies_apart=cluster.copies_apart,
         transport=cluster.transport,
+        default_cache=cluster.cache,
         notes=() if request.brief else _notes(context),
         problem_count=len(problems),
         worst_problems=worst_of(context, health, problems),

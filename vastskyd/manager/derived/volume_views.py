@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
 from vastskyd.manager.derived.backup_views import backup_statuses
+from vastskyd.manager.derived.cache_views import cache_note
 from vastskyd.manager.derived.fault_tolerance import (
     needed_legs,
     tolerated_failures,
@@ -230,6 +231,8 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         sector_bytes=sector_bytes(context, volume),
         created_s=volume.created_s,
         transport=volume.transport,
+        cache=volume.cache,
+        cache_note=cache_note(context, volume, statuses),
         initiators=() if volume.serving is None else volume.serving.initiators,
         thin=is_thin(volume),
         snapshots=() if brief else _snapshot_views(volume),
@@ -311,4 +314,5 @@ def _leg_view(
         done_bytes=0 if status is None else status.done_bytes,
         total_bytes=leg_data_length(segment.length_bytes, data_legs) if filling else 0,
         offset_bytes=0 if extent is None else extent.offset_bytes,
+        write_back=status is not None and status.write_back,
     )

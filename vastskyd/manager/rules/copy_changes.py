@@ -18,7 +18,13 @@ from vastskyd.manager.state.context import (
     segment_name,
 )
 from vastskyd.manager.state.geometry import with_own_layout
-from vastskyd.manager.state.leg_status import leg_statuses, reachable, recorded_legs, volume_status
+from vastskyd.manager.state.leg_status import (
+    head_drops_legs,
+    leg_statuses,
+    reachable,
+    recorded_legs,
+    volume_status,
+)
 from vastskyd.manager.state.placement import PlacedExtent, describe_legs
 from vastskyd.manager.state.sector_sizes import place_matching_leg
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -254,7 +260,8 @@ def _remove_legs(context: PlanningContext, volume_id: VolumeId, index: int) -> N
         return
     staying = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC]
     leaving: list[ExtentId] = []
-    head_drops = LAYOUTS[volume.layout].drops_legs and write_quorum(len(staying)) < len(staying)
+    has_spare = write_quorum(len(staying)) < len(staying)
+    head_drops = has_spare and head_drops_legs(context, volume, segment)
     if len(staying) <= volume.copies or head_drops or segment.in_state(LegState.JOINING):
         return
     if segment.change is not None:  # other legs are still being removed

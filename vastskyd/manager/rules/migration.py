@@ -14,6 +14,7 @@ import msgspec
 
 from vastskyd.manager.rules.layout_changes import begin_moves, new_legs_fit
 from vastskyd.manager.rules.redundancy import disks_of, remove_leg, start_rebuild
+from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.leg_status import (
     is_readable,
@@ -97,6 +98,8 @@ def leg_to_drop(context: PlanningContext, volume: Volume, segment: Segment) -> E
     if len(segment.legs) <= volume.copies_of(segment):
         return None
     if not LAYOUTS[volume.layout_of(segment)].drops_legs or segment.in_doubt:
+        return None
+    if is_cached(volume, segment):
         return None
     in_sync = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC]
     if len(in_sync) <= volume.copies_of(segment):

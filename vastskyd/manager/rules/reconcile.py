@@ -13,6 +13,7 @@ from vastskyd.manager.rules.attachment_states import follow_attachments, refuse_
 from vastskyd.manager.rules.backup_schedule import start_due_backups
 from vastskyd.manager.rules.backup_snapshots import delete_backup_snapshots
 from vastskyd.manager.rules.backup_tasks import follow_backup_tasks
+from vastskyd.manager.rules.caches import follow_caches, restart_after_cache_loss
 from vastskyd.manager.rules.clones import follow_clones
 from vastskyd.manager.rules.copy_changes import change_copies, described
 from vastskyd.manager.rules.detached_repair import repair_detached
@@ -160,6 +161,8 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     follow_backup_tasks,
     delete_backup_snapshots,
     finish_restores,
+    follow_caches,
+    restart_after_cache_loss,
     fail_over,
     follow_maintenance,
     follow_attachments,

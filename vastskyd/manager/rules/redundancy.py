@@ -8,7 +8,7 @@ import msgspec
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
-from vastskyd.manager.state.leg_status import is_readable, leg_statuses
+from vastskyd.manager.state.leg_status import head_drops_legs, is_readable, leg_statuses
 from vastskyd.manager.state.sector_sizes import place_replacement
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -73,7 +73,7 @@ def _follow_volume(
         if reported is None:
             continue
         changes = legs_leaving(
-            segment, reported, drops_legs=LAYOUTS[volume.layout_of(segment)].drops_legs
+            segment, reported, drops_legs=head_drops_legs(context, volume, segment)
         )
         answering = answering_legs(context, reported) if changes else ()
         if not can_recover_without(segment, changes, answering):

@@ -6,6 +6,7 @@ from vastskyd.manager.rules.attachment import FIRST_CONTACT_S
 from vastskyd.manager.rules.backup_schedule import has_backup_work
 from vastskyd.manager.rules.scrub import is_scrub_due
 from vastskyd.manager.rules.snapshot_schedule import is_snapshot_due
+from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import is_in_full_use
@@ -47,6 +48,12 @@ def first_report_left_s(context: PlanningContext, node: NodeId) -> float:
     return max(0.0, node_status.since_s + patience_s - context.monotonic_s)
 
 
+def _changes_cache(volume: Volume) -> bool:
+    if not volume.cached:
+        return may_cache(volume)
+    return volume.attachment is not None and not may_cache(volume)
+
+
 class RestJudge:
     """Checks which volumes are at rest.
 
@@ -70,6 +77,7 @@ class RestJudge:
             or volume.scrub is not None
             or volume.unclean
             or volume.growing
+            or _changes_cache(volume)
             or has_clones(volume)
             or is_scrub_due(self._context, volume)
             or is_snapshot_due(self._context, volume)

@@ -69,6 +69,7 @@ def create_restored_volume(
         sector_bytes=common_sector_bytes(context, placed),
         transport=context.records.the_cluster().transport,
         pool=pool,
+        cache=context.records.the_cluster().cache,
         restoring=True,
     )
     volume, segments = new_segments(context, volume, placed, metadata_bytes)

@@ -10,6 +10,7 @@ from vastskyd.manager.rules.managers import managers_of
 from vastskyd.manager.rules.migration import volumes_without_space
 from vastskyd.manager.rules.redundancy import rebuild_bytes
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
+from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.waiting import waiting_for_disks
@@ -292,6 +293,7 @@ def _blocked_without(context: PlanningContext, node: Node) -> set[str]:
         if (
             left < write_quorum(len(in_sync), segment.parity)
             or not LAYOUTS[volume.layout_of(segment)].drops_legs
+            or is_cached(volume, segment)
         ):
             blocked.add(volume.name)
     return blocked

@@ -1,5 +1,6 @@
 """Finds what nodes report about a volume and its legs."""
 
+from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import SERVING, Attachment, Segment, Volume
@@ -90,6 +91,17 @@ def has_rebooted(context: PlanningContext, attachment: Attachment) -> bool:
     """Returns whether the head has rebooted since it began to attach or detach the volume."""
     report = context.node_status[attachment.head].report
     return report is not None and attachment.boot_id not in ("", report.boot_id)
+
+
+def head_drops_legs(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
+    """Returns whether the head may drop a leg of the in-sync set without the manager. It stops
+    doing so when it learns that the segment is cached."""
+    drops_legs = LAYOUTS[volume.layout_of(segment)].drops_legs
+    on = volume.attachment
+    if on is None or not is_cached(volume, segment) or not context.node_status[on.head].current:
+        return drops_legs
+    status = volume_status(context, volume)
+    return status is None or not any(s.cached and s.index == segment.index for s in status.segments)
 
 
 def may_have_suspects(volume: Volume, segment: Segment) -> bool:

@@ -137,6 +137,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
             return False
         if volume.pool is not None and volume.pool.thin_clones and not self.knows_thin_clones:
             return False
+        if volume.cached and not self.knows_write_back:
+            return False
         return self.knows(volume.layout) and (not changing or self.knows(Layout.MIRROR))
 
     def knows(self, layout: Layout) -> bool:
@@ -172,6 +174,10 @@ class NodeStatus(msgspec.Struct, frozen=True):
     @property
     def knows_thin_clones(self) -> bool:
         return self.report is not None and self.report.thin_clones
+
+    @property
+    def knows_write_back(self) -> bool:
+        return self.report is not None and self.report.write_back
 
     @property
     def knows_mounts(self) -> bool:

@@ -166,6 +166,10 @@ class Block:
         self.users.remove(by)
         self.kernel.notify()
 
+    def below(self) -> "tuple[Block, ...]":
+        """Returns the devices of its device-mapper table."""
+        return ()
+
     def in_flight(self) -> "set[asyncio.Task[object]]":
         """Returns the requests that are in flight on this host's disks."""
         return set()

@@ -327,6 +327,18 @@ class FakeDisks:
                 media.cache.flush()
                 media.cache = None
 
+    async def flush_extent(self, device: str) -> str:
+        async with self._door.step("disks.flush_extent"):
+            work = self._flush_extent(self._kernel.find(device))
+            return await self._kernel.call("flush", work, CALL_TIMEOUT_S, exclusive_key=device)
+
+    async def _flush_extent(self, extent: Block) -> str:
+        try:
+            await extent.submit(Bio(Op.FLUSH, 0))
+        except IoError:
+            return ""
+        return next((str(b.sequence) for b in extent.below() if isinstance(b, DiskBlock)), "")
+
     async def read_slots(self, path: str) -> SlotBytes:
         async with self._door.step("disks.read_slots"):
             work = self._read_slots(self._usable(path))

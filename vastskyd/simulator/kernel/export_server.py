@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from vastskyd.model.cluster.records import Encryption, Transport
+from vastskyd.model.device_names import write_back_name
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export, ExportServer
 from vastskyd.simulator.kernel.blocks import Bio, Block, KernelState, Op
@@ -43,12 +44,21 @@ class Served:
     more."""
 
     def __init__(
-        self, host: Machine, export: Export, block: Block, is_slow: Callable[[Block], bool]
+        self,
+        host: Machine,
+        export: Export,
+        block: Block,
+        is_slow: Callable[[Block], bool],
+        *,
+        write_back: bool = False,
     ) -> None:
         self.host = host
         self.export = export
         self.block = block
         self.closed = False
+        self.write_back = write_back and export.transport is Transport.NBD
+        self.name = write_back_name(export.name) if self.write_back else export.name
+        self._has_written = False
         self._is_slow = is_slow
         self.taken: dict[asyncio.Task[object], None] = {}
         self._label = f"opened by qemu-storage-daemon for {export.head}"
@@ -76,10 +86,16 @@ class Served:
     async def submit(self, bio: Bio) -> object:
         """Performs the I/O atomically (see DiskBlock).
 
-        NBD servers flush each write before they reply; the kernel's targets do not.
+        NBD servers flush each write before they reply, unless they are in write-back mode; the
+        kernel's targets do not. QEMU skips flushes until it has written (block/io.c,
+        bdrv_co_flush).
         """
+        is_nbd = self.export.transport is Transport.NBD
+        if bio.op is Op.FLUSH and is_nbd and not self._has_written:
+            return None
+        self._has_written |= bio.op in (Op.WRITE, Op.WRITE_META)
         result = await self.block.submit(bio)
-        if bio.op is Op.WRITE and self.export.transport is Transport.NBD:
+        if bio.op is Op.WRITE and is_nbd and not self.write_back:
             await self.block.submit(Bio(Op.FLUSH, 0))
         return result
 

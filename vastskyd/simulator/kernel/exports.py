@@ -118,7 +118,9 @@ class FakeExports:
             await self._drained(served)
             server.exports.pop(extent, None)
 
-    async def end_paths(self, head: NodeId, extent: ExtentId, epoch: int) -> None:
+    async def end_paths(
+        self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
+    ) -> None:
         async with self._door.step("exports.end_paths"):
             await self._kernel.latency()
             server = self._host.servers.get(head)
@@ -132,7 +134,9 @@ class FakeExports:
                 # restores it.
                 self._kernel.spawn(self._forget(server, served))
                 raise BusyError(f"the disk of {extent} still holds requests")
-            server.exports[extent] = Served(self._host, served.export, served.block, _is_slow)
+            server.exports[extent] = Served(
+                self._host, served.export, served.block, _is_slow, write_back=write_back
+            )
 
     async def _forget(self, server: ServerProcess, served: Served) -> None:
         await self._left(served, None)

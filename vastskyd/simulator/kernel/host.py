@@ -5,7 +5,7 @@ Tests can use its volumes like a program on the host.
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.device_names import snapshot_dm_name, volume_dm_name
@@ -192,6 +192,22 @@ class FakeHost:
         if task.cancelled() or killed.is_set():
             raise PowerLostError(self.name)
         return task.result()
+
+    async def keep_open(self, volume: str, pause: Awaitable[None]) -> None:
+        """Keeps the volume open for writing during the pause. Raises PowerLostError if the program
+        is killed meanwhile."""
+        block, kernel, killed = self._volume(volume), self.kernel, asyncio.Event()
+        self._pids += 1
+        program = f"checker (pid {self._pids})"
+        block.users.append(f"opened by {program}")
+        block.programs[program] = killed.set
+        try:
+            await pause
+        finally:
+            block.users.remove(f"opened by {program}")
+            block.programs.pop(program, None)
+        if kernel.dead or killed.is_set() or self._find_volume(volume) is not block:
+            raise PowerLostError(self.name)
 
     def mount(self, volume: str, where: str = "/srv") -> None:
         """Keeps the volume in use until it is unmounted."""

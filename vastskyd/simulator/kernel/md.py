@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
 
@@ -139,6 +139,19 @@ class FakeMd:
             work = self._assemble(uuid, name, blocks)
             return await self._make(f"assemble {name}", work)
 
+    async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
+        async with self._door.step("md.merge_bitmaps"):
+            if self._by_uuid(uuid) is not None:
+                return legs
+            work = _merge_bitmaps(uuid, [self._kernel.find(leg) for leg in legs])
+            return await self._kernel.call("merge", work, CALL_TIMEOUT_S, exclusive_key=uuid)
+
+    async def adopt_bitmap(self, device: str, leg: str) -> bool:
+        async with self._door.step("md.adopt_bitmap"):
+            array = self._raid1(device)
+            work = _adopt_bitmap(array, self._kernel.find(leg))
+            return await self._change(array, f"adopt the bitmap of {leg}", work)
+
     async def discard_incomplete(self) -> None:
         async with self._door.step("md.discard_incomplete"), self._making:
             for array in self._all():
@@ -165,6 +178,7 @@ class FakeMd:
         array.events_cleared = bitmap.events_cleared
         array.need_resync = 0 if freshest.clean else bitmap.bits
         await self._bind(array, accepted, freshest)
+        array.needed = bitmap.bits if array.degraded() else 0
         for member in array.members:
             if member.state is MemberState.RECOVERING:
                 member.todo = bitmap.bits if member.by_bitmap else array.all_bits()
@@ -245,7 +259,7 @@ class FakeMd:
         known = await _read_super_or_fail(block)
         if isinstance(array, Raid1Array) and known and not fresh and _knows(array, known):
             slot: int | None = dict(known.roles)[known.member]
-            number, by_bitmap, todo = known.member, True, array.bits
+            number, by_bitmap, todo = known.member, True, 0
         else:
             slot = array.free_slot()
             used = [m.number for m in array.members]
@@ -256,6 +270,7 @@ class FakeMd:
         member = Member(block, number, slot, state, todo, by_bitmap)
         await array.locked(partial(array.join, member))
         if isinstance(array, Raid1Array):
+            member.todo |= array.needed
             await array.write_bitmap([member])
         array.supers_changed()
         array.start_sync()
@@ -426,6 +441,32 @@ class FakeMd:
         await array.stop()
         self._kernel.blocks.pop(array.name, None)
         self._kernel.notify()
+
+
+async def _merge_bitmaps(uuid: str, blocks: list[Block]) -> tuple[str, ...]:
+    """Does what kernel/md/lost_writes.py does."""
+    found = await find_legs(uuid, blocks)
+    if not all(leg.super.clean for leg in found):
+        bitmaps = [await leg.block.submit(Bio(Op.READ_META, BITMAP_GRAIN)) for leg in found]
+        union = 0
+        for bitmap in bitmaps:
+            union |= bitmap.bits if isinstance(bitmap, LegBitmap) else 0
+        for leg in found:
+            if leg.super.clean:
+                dirty = replace(leg.super, clean=False)
+                await leg.block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, dirty))
+        for leg, bitmap in zip(found, bitmaps, strict=True):
+            if isinstance(bitmap, LegBitmap) and bitmap.bits != union:
+                merged = replace(bitmap, bits=union)
+                await leg.block.submit(Bio(Op.WRITE_META, BITMAP_GRAIN, merged))
+    return tuple(leg.block.path for leg in found)
+
+
+async def _adopt_bitmap(array: Raid1Array, block: Block) -> bool:
+    bitmap = await block.submit(Bio(Op.READ_META, BITMAP_GRAIN))
+    if isinstance(bitmap, LegBitmap) and bitmap.bits:
+        await array.set_bits(bitmap.bits)
+    return isinstance(bitmap, LegBitmap)
 
 
 def _is_fresh(leg: LegSuper, freshest: LegSuper) -> bool:

@@ -242,7 +242,7 @@ class FakeNbd:
             if process.head != self._host.name:
                 raise DeniedError(f"{where} serves {process.head}, not {self._host.name}")
         for served in process.exports.values():
-            if (served.export.name, served.export.transport) == (export_name, Transport.NBD):
+            if (served.name, served.export.transport) == (export_name, Transport.NBD):
                 return served
         raise NotFoundError(f"{where} has no export {export_name}")
 

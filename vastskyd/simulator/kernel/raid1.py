@@ -21,6 +21,9 @@ class Raid1Array(FakeArray):
     ) -> None:
         super().__init__(kernel, name, uuid, size_bytes, copies)
         self.bits = 0
+        # What a returning leg gets: only writes that ended while the array was degraded
+        # (drivers/md/md-bitmap.c, bitmap_endwrite), and the rest of a resync.
+        self.needed = 0
         self.events_cleared = 0
         self._bitmap_lock = asyncio.Lock()
         self._turn = 0
@@ -31,6 +34,7 @@ class Raid1Array(FakeArray):
         if self.in_sync() == [member]:
             self.broken = True
             return False
+        self.needed |= self.need_resync
         return super().fault(member)
 
     async def initialise(self) -> None:
@@ -74,20 +78,23 @@ class Raid1Array(FakeArray):
         await self.flush_supers()
         if not any(member in whole for member in written):
             raise IoError(f"{self.name}: no leg took the write")
-        if not self.degraded():
+        if self.degraded():
+            self.needed |= 1 << bio.grain
+        else:
             self.events_cleared = max(self.events_cleared, self.events)
 
     async def _flush(self) -> None:
+        """Ignores errors, and fails no leg (drivers/md/md.c, md_end_flush)."""
         targets = [m for m in self.working() if m.state is not MemberState.SPARE]
         flush = Bio(Op.FLUSH, 0)
-        tasks = [self.kernel.spawn(self._try(member, flush)) for member in targets]
-        answers = await asyncio.gather(*tasks)
-        for member, well in zip(targets, answers, strict=True):
-            if not well:
-                self.fault_but_last(member)
-        if not any(answers):
-            raise IoError(f"{self.name}: no leg took the flush")
-        await self.flush_supers()
+        await asyncio.gather(*(self.kernel.spawn(self._try(member, flush)) for member in targets))
+
+    async def set_bits(self, bits: int) -> None:
+        """Marks grains as dirty, like a write to bitmap_set_bits."""
+        async with self._lock, self._bitmap_lock:
+            self.bits |= bits
+            self.needed |= bits
+            await self.write_bitmap(self.working())
 
     async def _set_bit(self, grain: int) -> None:
         if self.bits >> grain & 1:
@@ -119,10 +126,14 @@ class Raid1Array(FakeArray):
     async def _clear_bits(self) -> None:
         async with self._bitmap_lock:
             busy = self._in_flight or self._super_done < self._super_wanted
-            if busy or self.degraded() or self.need_resync or not self.writable:
+            if busy or self.need_resync or not self.writable:
                 return
-            self.bits = 0
-            self.events_cleared = self.events
+            if not self.degraded():
+                self.bits, self.events_cleared = 0, self.events
+            elif self.bits & ~self.needed:
+                self.bits &= self.needed
+            else:
+                return
             await self.write_bitmap(self.working())
 
     async def renew_bitmap(self) -> None:
@@ -159,6 +170,8 @@ class Raid1Array(FakeArray):
             else:
                 break
             self.supers_changed()
+        if not self.degraded():
+            self.needed = 0
         self.sync_action = "idle"
         self.kernel.notify()
         self._poke()

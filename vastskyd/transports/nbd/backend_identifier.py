@@ -5,13 +5,16 @@ import re
 from vastskyd.model.device_names import PathName
 from vastskyd.model.ids import ExtentId
 
-_IDENTIFIER = re.compile(r"vastsky:([0-9a-f]{16}):(\d{1,10}):(\d{1,2})(?::(\d{1,10}))?")
+_IDENTIFIER = re.compile(
+    r"vastsky:([0-9a-f]{16}):(\d{1,10}):(\d{1,2})(?::(\d{1,10})(?::([0-9a-f]{1,32}))?)?"
+)
 
 
 def format_path(name: PathName) -> str:
     """Returns the identifier. Release 0.2.0 connected all paths in turn 0, and wrote no turn."""
-    turn = f":{name.turn}" if name.turn else ""
-    return f"vastsky:{name.extent}:{name.epoch}:{name.network}{turn}"
+    turn = f":{name.turn}" if name.turn or name.cache else ""
+    cache = f":{name.cache}" if name.cache else ""
+    return f"vastsky:{name.extent}:{name.epoch}:{name.network}{turn}{cache}"
 
 
 def parse_path(identifier: str) -> PathName | None:
@@ -19,4 +22,5 @@ def parse_path(identifier: str) -> PathName | None:
     match = _IDENTIFIER.fullmatch(identifier)
     if match is None:
         return None
-    return PathName(ExtentId(match[1]), int(match[2]), int(match[3]), int(match[4] or 0))
+    extent, epoch, network, turn, cache = match.groups()
+    return PathName(ExtentId(extent), int(epoch), int(network), int(turn or 0), cache or "")

@@ -3,6 +3,8 @@
 from collections.abc import Collection, Mapping
 from functools import partial
 
+import msgspec
+
 from vastskyd.head.planning.actions import StopQueueing, UnmapLeg
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.observed import (
@@ -15,6 +17,7 @@ from vastskyd.head.planning.observed import (
     with_transport,
 )
 from vastskyd.model.cluster.records import LegState
+from vastskyd.model.device_names import NO_CACHE
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import LegSpec, SegmentSpec, VolumeSpec
 from vastskyd.model.state.quorum import (
@@ -49,8 +52,16 @@ def observe_segment(
         status = _status(
             leg.extent, found, array, without_io, failures.get(leg.extent), works=works
         )
+        if found is not None and _is_write_back(leg, found, observed):
+            status = msgspec.structs.replace(status, write_back=True)
         statuses[leg.extent] = with_transport(status, found, observed)
     return ObservedSegment(spec, array, statuses, created=True)
+
+
+def _is_write_back(leg: LegSpec, found: ObservedLeg, observed: ObservedDevices) -> bool:
+    if not leg.write_back:
+        return observed.is_cached(found)
+    return all(path.name.cache != NO_CACHE for path in observed.paths_of(found))
 
 
 def _status(
@@ -68,6 +79,7 @@ def _status(
         extent=extent,
         broken=failure is not None and failure.broken,
         message="" if failure is None else failure.message,
+        cache_lost=failure is not None and failure.cache_lost,
     )
     # A member whose I/O fails is out, even if md has not seen an error yet and cannot be told.
     if (

@@ -198,4 +198,7 @@ def is_quiet(array: MdArray, observed: ObservedDevices) -> bool:
 
 def add_member(segment: ObservedSegment, array: MdArray, leg: ObservedLeg) -> AddMember:
     number = array_number(segment.spec.index, segment.spec.parity)
-    return AddMember(array.device, leg.device, leg.name.extent, leg.name.volume, number)
+    name = leg.name
+    return AddMember(
+        array.device, leg.device, name.extent, name.volume, number, segment.spec.cached
+    )

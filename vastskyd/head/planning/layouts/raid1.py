@@ -34,11 +34,14 @@ class Raid1(MdLayout):
             return
         legs = tuple(leg.device for leg in there)
         if segment.spec.initialised:
-            draft.actions.append(AssembleArray(spec.id, index, legs))
+            draft.actions.append(AssembleArray(spec.id, index, legs, segment.spec.cached))
             return
-        make = FindArray if segment.spec.in_doubt else CreateArray
-        length_bytes = guarded_length(segment.spec.length_bytes)
-        draft.actions.append(make(spec.id, index, legs, spec.copies_of(segment.spec), length_bytes))
+        copies, size_bytes = spec.copies_of(segment.spec), guarded_length(segment.spec.length_bytes)
+        draft.actions.append(
+            FindArray(spec.id, index, legs, copies, size_bytes, segment.spec.cached)
+            if segment.spec.in_doubt
+            else CreateArray(spec.id, index, legs, copies, size_bytes)
+        )
 
     def maintain(self, draft: Draft, segment: ObservedSegment, array: MdArray) -> None:
         if array.read_only:
@@ -46,11 +49,18 @@ class Raid1(MdLayout):
         _add_legs(draft, segment, array)
 
     def may_drop(self, segment: ObservedSegment, extent: ExtentId) -> bool:
-        """The remaining legs must be a write quorum."""
+        """The remaining legs must be a write quorum.
+
+        md acknowledges a flush that failed on a leg, and records nothing (drivers/md/md.c,
+        md_end_flush). A leg that may lack flushed writes must therefore leave the set first, or the
+        next head could resync from it.
+        """
         in_sync = segment.in_state(LegState.IN_SYNC)
         joining = segment.in_state(LegState.JOINING)
         if extent not in in_sync and extent not in joining:
             return True
+        if segment.spec.cached:
+            return False
         rest = [other for other in segment.active() if other != extent]
         return may_acknowledge(in_sync, joining, rest)
 

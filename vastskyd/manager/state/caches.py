@@ -1,0 +1,58 @@
+"""Decides which legs may use write-back caching."""
+
+from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.cluster.records import (
+    CacheMode,
+    Layout,
+    Leg,
+    LegState,
+    Segment,
+    Transport,
+    Volume,
+)
+
+_WRITE_BACK = CacheMode.WRITE_BACK
+
+
+def volume_obstacle(volume: Volume) -> str:
+    """Returns why the volume cannot use write-back; empty if it can."""
+    if volume.layout is not Layout.RAID1:
+        return f"its layout is {volume.layout}, not raid1"
+    if volume.copies < 2:
+        return "it has only one copy"
+    if volume.transport is not Transport.NBD:
+        return f"its transport is {volume.transport}, not nbd"
+    if volume.serving is not None:
+        return "it is served, and its clients would not notice lost writes after a failover"
+    return ""
+
+
+def may_cache(volume: Volume) -> bool:
+    return volume.cache is _WRITE_BACK and not volume_obstacle(volume)
+
+
+def is_cached(volume: Volume, segment: Segment) -> bool:
+    """Returns whether the segment's legs may hold unflushed writes, or may have lost some."""
+    is_data = volume.cached and not is_journal(segment.index)
+    return is_data and volume.layout_of(segment) is Layout.RAID1
+
+
+def leg_obstacle(segment: Segment, leg: Leg, *, is_own: bool) -> str:
+    """Returns why the leg cannot use write-back, as a kind of legs; empty if it can. `is_own`: it
+    is on a disk of the head."""
+    layout = segment.layout or (segment.change and segment.change.layout) or Layout.RAID1
+    if layout is not Layout.RAID1 or leg.transport is not Transport.NBD:
+        return "legs that are being converted"
+    if is_own:
+        return "legs on the head's own disks"
+    if leg.state is not LegState.IN_SYNC:
+        return "legs that are not in sync"
+    return "the last in-sync leg" if len(segment.in_sync()) < 2 else ""
+
+
+def is_write_back(volume: Volume, segment: Segment, leg: Leg, *, is_own: bool) -> bool:
+    """Returns whether the volume's head should connect the leg in write-back mode."""
+    on = volume.attachment
+    if not (is_cached(volume, segment) and may_cache(volume)) or on is None or on.mending:
+        return False
+    return not leg_obstacle(segment, leg, is_own=is_own)
