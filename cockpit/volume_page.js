@@ -156,6 +156,8 @@ function legsCard(volume) {
     ];
     return card(redundancyText(volume), { key: "legs", actions: buttons },
         volume.auto_legs && h("p", { class: "note" }, _("A leg is added when a storage host is added.")),
+        volume.cache === "write-back" && h("p", { class: "note" },
+            _("Write-back caching: only flushed writes are durable."), volume.cache_note && ` (${volume.cache_note})`),
         volume.segments.length > 0 && legsTable(_("Legs"), volume.segments));
 }
 

@@ -136,6 +136,12 @@ MANAGER = Interface(
             raises=(ConflictError,),
         ),
         Method(
+            "SetDefaultCache", requests.SetClusterCache,
+            "Sets the default cache mode. Existing volumes keep theirs.",
+            Action.CHANGE_CLUSTER,
+            raises=(ConflictError,),
+        ),
+        Method(
             "SetManagers", requests.SetManagers,
             "Sets the manager nodes. Three tolerate the loss of one, and five the loss of two.",
             Action.MANAGE_CLUSTER,
@@ -350,6 +356,12 @@ VOLUME = Interface(
             raises=(ConflictError, NotFoundError),
         ),
         Method(
+            "SetCache", requests.SetVolumeCache,
+            "Changes the volume's cache mode online.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(ConflictError, NotFoundError),
+        ),
+        Method(
             "Serve", requests.ServeVolume,
             "Exports the volume over iSCSI to machines outside the cluster. Calling it again"
             " changes the export and keeps the CHAP credentials.",
@@ -460,6 +472,7 @@ VOLUME = Interface(
         Property("SectorBytes", "sector_bytes"),
         Property("Created", "created"),
         Property("Transport", "transport"),
+        Property("Cache", "cache"),
         Property("Initiators", "initiators"),
         Property("Thin", "thin"),
         Property("Snapshots", "snapshots"),

@@ -15,7 +15,7 @@ from vastskyd.cli.output.text import (
     say,
 )
 from vastskyd.model.api import views
-from vastskyd.model.cluster.records import ScrubResult, Transport
+from vastskyd.model.cluster.records import CacheMode, ScrubResult, Transport
 from vastskyd.model.cluster.serving import ServiceKind
 from vastskyd.model.units import format_size
 
@@ -90,6 +90,7 @@ def show_volume(view: views.VolumeView) -> None:
             ("Standby", ", ".join(view.standby)),
             ("Device", view.device),
             ("Transport", view.transport if view.transport is not Transport.NBD else ""),
+            ("Cache", _cache(view)),
             ("Initiators", ", ".join(view.initiators)),
             *service_properties(view),
             ("Scrubbed", _scrubbed(view.scrubbed) if view.copies > 1 else ""),
@@ -144,6 +145,12 @@ def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
 def print_snapshots(snapshots: Iterable[tuple[str, views.SnapshotView]]) -> None:
     """Prints a table of snapshots, given as pairs of a volume name and a snapshot."""
     print_table(_SNAPSHOT_COLUMNS, [_snapshot_row(*each) for each in snapshots])
+
+
+def _cache(view: views.VolumeView) -> str:
+    if view.cache_note:
+        return f"{view.cache} ({view.cache_note})"
+    return view.cache if view.cache is CacheMode.WRITE_BACK else ""
 
 
 def _schedule(view: views.VolumeView) -> str:
@@ -206,7 +213,8 @@ def _scrubbed(result: ScrubResult | None) -> str:
 
 def _leg_row(leg: views.LegView) -> tuple[str, ...]:
     share = format_share(leg.done_bytes, leg.total_bytes)
-    notes = [share, leg.condition, "" if leg.reachable else paint("unreachable")]
+    mode = CacheMode.WRITE_BACK if leg.write_back else ""
+    notes = [share, leg.condition, mode, "" if leg.reachable else paint("unreachable")]
     return (
         leg.node or "lost",
         leg.disk_path,

@@ -26,7 +26,14 @@ from vastskyd.cli.options import (
 from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.network import is_loopback
-from vastskyd.model.cluster.records import JOINING_ROLES, Encryption, FailureDomain, Role, Transport
+from vastskyd.model.cluster.records import (
+    JOINING_ROLES,
+    CacheMode,
+    Encryption,
+    FailureDomain,
+    Role,
+    Transport,
+)
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 
@@ -110,6 +117,7 @@ def init(
 @option("--failure-domain", "copies_apart", old_name="--copies-apart",
         field=requests.SetCopiesApart.copies_apart, type=choice(FailureDomain))  # fmt: skip
 @option("--transport", field=requests.SetClusterTransport.transport, type=choice(Transport))
+@option("--default-cache", field=requests.SetClusterCache.cache, type=choice(CacheMode))
 @option("--manager", "managers", field=requests.SetManagers.managers, multiple=True,
         metavar="NODE", shell_complete=node_names)  # fmt: skip
 @change_options
@@ -118,16 +126,17 @@ def init(
 def set_(
     copies_apart: str | None,
     transport: str | None,
+    default_cache: str | None,
     managers: tuple[str, ...],
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
 ) -> None:
-    """Change the failure domain, the default transport or the manager nodes.
+    """Change the failure domain, the defaults of new volumes, or the manager nodes.
 
     With the failure domain `disk`, copies are still placed on different hosts where there is space.
     Existing copies that violate a new rule are moved as soon as space allows. Existing volumes keep
-    their transport.
+    their transport and cache mode.
 
     Three managers tolerate the loss of one, and five the loss of two. Multiple managers require
     etcd (`apt install etcd-server`). Volumes stay online during the change. --manager cannot be
@@ -137,6 +146,7 @@ def set_(
     Examples:
       vastskyctl cluster set --failure-domain host
       vastskyctl cluster set --transport iscsi
+      vastskyctl cluster set --default-cache write-back
       vastskyctl cluster set --manager head1 --manager head2 --manager store1
 
     With --json: ClusterStatus; Job with --manager.
@@ -148,8 +158,13 @@ def set_(
     if transport:
         by = Transport(transport)
         changes[f"--transport {by}"] = requests.SetClusterTransport(transport=by)
+    if default_cache:
+        mode = CacheMode(default_cache)
+        changes[f"--default-cache {mode}"] = requests.SetClusterCache(cache=mode)
     if bool(changes) == bool(managers):
-        raise click.UsageError("specify --failure-domain or --transport, or --manager alone")
+        raise click.UsageError(
+            "specify --failure-domain, --transport or --default-cache, or --manager alone"
+        )
     with connect() as client:
         if managers:
             request = requests.SetManagers(managers=tuple(map(NodeId, managers)))

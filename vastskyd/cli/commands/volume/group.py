@@ -49,7 +49,7 @@ from vastskyd.cli.output.volume import (
 )
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import Transport
+from vastskyd.model.cluster.records import CacheMode, Transport
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
@@ -207,6 +207,8 @@ class WithSize(click.Command):
         shell_complete=head_names)  # fmt: skip
 @option("--transport", field=requests.CreateVolume.transport, type=choice(Transport),
         default_text="the cluster's")  # fmt: skip
+@option("--cache", field=requests.CreateVolume.cache, type=choice(CacheMode),
+        default_text="the cluster's")  # fmt: skip
 @option("--thin", field=requests.CreateVolume.thin, is_flag=True)
 @option("--attach", is_flag=True, help="Attach the new volume to this host.")
 @change_options
@@ -218,6 +220,7 @@ def create(
     shape: Shape,
     standby: tuple[str, ...],
     transport: str | None,
+    cache: str | None,
     thin: bool,
     attach: bool,
     options: RequestOptions,
@@ -254,6 +257,7 @@ def create(
         size_bytes=size,
         standby=tuple(NodeId(head) for head in standby),
         transport=Transport(transport) if transport else None,
+        cache=CacheMode(cache) if cache else None,
         thin=thin,
         **shape,
     )

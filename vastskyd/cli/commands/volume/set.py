@@ -21,7 +21,7 @@ from vastskyd.cli.options import (
 )
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
-from vastskyd.model.cluster.records import COPIES_MAX, Layout, Transport
+from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transport
 from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:
@@ -40,6 +40,7 @@ _KEEP = 24
         shell_complete=head_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
 @option("--transport", field=requests.SetVolumeTransport.transport, type=choice(Transport))
+@option("--cache", field=requests.SetVolumeCache.cache, type=choice(CacheMode))
 @option("--snapshot-every", "every_s", field=requests.SetSnapshotSchedule.every_s,
         callback=optional_duration_s, metavar="TIME")  # fmt: skip
 @option("--keep", field=requests.SetSnapshotSchedule.keep, metavar="N",
@@ -56,13 +57,14 @@ def set_(
     layout: str | None,
     legs: Legs,
     transport: str | None,
+    cache: str | None,
     every_s: float | None,
     keep: int | None,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
 ) -> None:
-    """Change a volume's copies, layout, legs, standby heads, transport or snapshot schedule.
+    """Change a volume's copies, layout, legs, standby heads, transport, cache or snapshot schedule.
 
     All settings can be changed online. New copies are synchronized in the background. When the
     number of copies is reduced, copies on failing or retiring disks are removed first, then copies
@@ -77,6 +79,7 @@ def set_(
       vastskyctl volume set data --standby head1 --standby head2
       vastskyctl volume set data --no-standby
       vastskyctl volume set data --transport iscsi
+      vastskyctl volume set data --cache write-back
       vastskyctl volume set data --snapshot-every 1h --keep 24
 
     With --json: VolumeView; Job with --copies, --layout or --legs.
@@ -100,11 +103,13 @@ def set_(
     if transport:
         by = Transport(transport)
         changes["transport"] = requests.SetVolumeTransport(volume=name, transport=by)
+    if cache:
+        changes["cache"] = requests.SetVolumeCache(volume=name, cache=CacheMode(cache))
     reshaped = copies or layout or legs != NO_LEGS
     scheduled = every_s is not None or keep is not None
     if (standby and no_standby) or not (changes or reshaped or scheduled):
         raise click.UsageError(
-            "specify at least one of --copies N, --layout, --legs N, --transport,"
+            "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
             " --snapshot-every TIME, and either --standby HEAD or --no-standby"
         )
     with connect() as client:
