@@ -26,6 +26,10 @@ AREAS = {
         "kernel/md/ ports/md.py raid1.py array_legs.py scrub resync redundancy.py",
         "kernel[md] /test_scrub_ /test_resync_ /test_own_disk_ /test_matrix_storage_",
     ),
+    "caches": Area(
+        "caches.py cache_views.py write_cache.py lost_writes.py connections.py leg_monitor.py",
+        "kernel[md] kernel[disks] /test_write_back_",
+    ),
     "parity": Area(
         "parity kernel/md/ ports/md.py array_legs.py quorum.py layout_changes.py",
         "kernel[parity] /test_parity_",

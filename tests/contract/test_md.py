@@ -360,6 +360,32 @@ async def test_returning_leg_is_added_back(stack: Stack) -> None:
     assert first[:FAR] == second[:FAR]
 
 
+@pytest.mark.parametrize("copies", [2, 3])
+@pytest.mark.parametrize("adopts", [False, True])
+async def test_lost_write_is_restored_only_from_the_legs_own_bitmap(
+    stack: Stack, copies: int, adopts: bool
+) -> None:
+    await stack.create(copies, copies)
+    md, world = stack.world.kernel.md, stack.world
+    await md.make_writable(stack.array)
+    await world.write(stack.array, 0, BLOCK)
+    await md.stop(stack.array)  # clears the new bitmap
+    await stack.assemble(*range(copies))
+    await md.make_writable(stack.array)
+    await world.write(stack.array, MIB, BLOCK)
+    await md.fail(stack.array, stack.legs[1])
+    await md.remove(stack.array, stack.legs[1])
+    for offset_bytes in (MIB, FAR):
+        await world.write(stack.legs[1], MD_DATA_OFFSET_BYTES + offset_bytes, OTHER)
+    if adopts:
+        assert await md.adopt_bitmap(stack.array, stack.legs[1])
+    await md.add(stack.array, stack.legs[1], fresh=False)
+    await stack.whole()
+    second = (await stack.data_of_legs())[1]
+    assert second[MIB : MIB + 4096] == (BLOCK if adopts else OTHER)
+    assert second[FAR : FAR + 4096] == OTHER
+
+
 async def test_a_bitmap_is_renewed_while_the_array_is_used(stack: Stack) -> None:
     await stack.create(2, 2)
     md = stack.world.kernel.md

@@ -1,4 +1,4 @@
-"""Disabling the write cache of a SCSI disk, on the kernel's scsi_debug."""
+"""Disabling and flushing write caches, on the kernel's scsi_debug, and md after a lost cache."""
 
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -6,9 +6,11 @@ from pathlib import Path
 import pytest_asyncio
 
 from tests.contract.lab_world import LabWorld, aside
+from tests.contract.test_md import BLOCK, OTHER, UUID, Stack
+from vastskyd.kernel.md import superblock
 from vastskyd.model.device_names import extent_dm_name, extent_dm_uuid
 from vastskyd.model.ids import ExtentId
-from vastskyd.model.units import MIB
+from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.ports.devicemapper import LinearTarget
 
 EXTENT = ExtentId("1" * 16)
@@ -55,3 +57,32 @@ async def test_a_cache_that_returned_unnoticed_is_found(world: LabWorld, disk: s
     await world.disks.turn_off_write_cache(disk)
     assert not await cache_is_enabled(disk)
     assert await gets_flushes(extent)
+
+
+async def test_flush_of_an_extent_identifies_its_disk(world: LabWorld, disk: str) -> None:
+    extent = await world.kernel.dm.ensure_linear(
+        extent_dm_name(EXTENT), extent_dm_uuid(EXTENT), (LinearTarget(disk, 0, MIB),), public=False
+    )
+    sequence = await aside(f"cat /sys/block/{Path(disk).name}/diskseq")
+    assert await world.disks.flush_extent(extent) == sequence.strip()
+    await aside(f"echo 1 > /sys/block/{Path(disk).name}/device/delete")
+    assert await world.disks.flush_extent(extent) == ""
+
+
+async def test_region_that_is_dirty_on_any_leg_is_resynced(world: LabWorld) -> None:
+    stack, md = Stack(world), world.kernel.md
+    await stack.create(3, 3)
+    await md.make_writable(stack.array)
+    await world.write(stack.array, MIB, BLOCK)
+    await stack.end_without_stop()
+    # The middle leg has lost the write, after md had cleared the bitmaps of the others.
+    await world.write(stack.legs[1], MD_DATA_OFFSET_BYTES + MIB, OTHER)
+    for leg in stack.legs[::2]:
+        block = await world.read(leg, superblock.OFFSET_BYTES, superblock.READ_BYTES)
+        at = superblock.OFFSET_BYTES + superblock.bitmap_offset_bytes(block)
+        await world.write(leg, at, (await world.read(leg, at, 4096))[:256].ljust(4096, b"\0"))
+    assert await md.merge_bitmaps(UUID, tuple(stack.legs)) == tuple(stack.legs)
+    await stack.assemble(0, 1, 2)
+    await md.make_writable(stack.array)
+    await stack.whole()
+    assert len(set(await stack.data_of_legs())) == 1

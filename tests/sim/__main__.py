@@ -16,7 +16,15 @@ from dataclasses import dataclass, field
 from itertools import count, takewhile
 from multiprocessing import get_context
 
-from tests.sim import clone_storm, lossy_storm, power_storm, season, served_storm, storm
+from tests.sim import (
+    cache_storm,
+    clone_storm,
+    lossy_storm,
+    power_storm,
+    season,
+    served_storm,
+    storm,
+)
 from tests.sim.season import Mode
 
 STORMS = {
@@ -28,6 +36,10 @@ STORMS = {
     "parity-power": power_storm.PowerStorm.run_seed,
     "parity-lossy": lossy_storm.LossyParityStorm.run_seed,
     "parity-clones": clone_storm.ParityCloneStorm.run_seed,
+    "cache-storm": cache_storm.CacheStorm.run_seed,
+    "cache-lossy": cache_storm.LossyCacheStorm.run_seed,
+    "cache-clones": cache_storm.CacheCloneStorm.run_seed,
+    "cache-served": cache_storm.ServedCacheStorm.run_seed,
 }
 """In "lossy" ones the manager's records are lost, too."""
 MODES = (*(mode.value for mode in Mode), *STORMS)

@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import math
 import random
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -19,6 +19,7 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import (
     AttachmentState,
+    CacheMode,
     Encryption,
     Extent,
     FailureDomain,
@@ -125,11 +126,13 @@ def with_managers(seed: int, shape: Shape) -> Shape:
 class SimCluster(DaemonCluster):
     """`shape` says which hosts there are, `racks` where. Their daemons start at once. Volumes with
     more than one copy get the `layout`. `changes`: how often the administrator of a random run asks
-    for another layout or number of copies, and `with_parity`: whether mostly for raid5 or raid6."""
+    for another layout or number of copies, and `with_parity`: whether mostly for raid5 or raid6.
+    With `write_back`, that is the default of volumes, and programs flush each write."""
 
     layout = Layout.RAID1
     changes = 0.15
     with_parity = False
+    write_back = False
 
     def __init__(
         self,
@@ -309,6 +312,8 @@ class SimCluster(DaemonCluster):
             for media in host.media
         ]
         await asyncio.gather(*(self._enrol(request) for request in changes))
+        if self.write_back:
+            await self.ask(requests.SetClusterCache(cache=CacheMode.WRITE_BACK))
 
     async def _enrol(self, request: requests.EnrolDisk) -> None:
         while True:
@@ -496,6 +501,7 @@ class Checker:
         self.pending: dict[int, Write] = {}
         # Called with the previous read of a grain, and the new one.
         self.on_reread: list[Callable[[Grain, Read, Read], None]] = []
+        self.before_flush: Callable[[], Awaitable[None]] | None = None
 
     @property
     def last_tag(self) -> int:
@@ -524,6 +530,8 @@ class Checker:
         try:
             await world.hosts[head].write(volume, number, tag)
             is_sent = True
+            if self.before_flush is not None:
+                await world.hosts[head].keep_open(volume, self.before_flush())
             if self._needs_flush(head, volume):
                 await world.hosts[head].flush(volume)
         except NotFoundError:
@@ -548,7 +556,7 @@ class Checker:
     def _needs_flush(self, head: str, volume: str) -> bool:
         """A pool's map is written with each flush, and once a second. A head's own disks may have
         a write cache."""
-        if self._cluster.world.hardware.cached_heads:
+        if self._cluster.world.hardware.cached_heads or self._cluster.write_back:
             return True
         dm_name, blocks = volume_dm_name(volume), self._cluster.world.hosts[head].kernel.blocks
         return any(

@@ -54,6 +54,8 @@ class Mode(StrEnum):
     LIVENESS = "liveness"
     PARITY_SAFETY = "parity-safety"
     PARITY_LIVENESS = "parity-liveness"
+    CACHE_SAFETY = "cache-safety"
+    CACHE_LIVENESS = "cache-liveness"
 
 
 class Season:
@@ -80,6 +82,7 @@ class Season:
             hardware=hardware,
         )
         self.cluster.with_parity = with_parity
+        self.cluster.write_back = mode in (Mode.CACHE_SAFETY, Mode.CACHE_LIVENESS)
         self.world = self.cluster.world
         self.world.tracing = tracing
         self.accidents = Accidents(self.cluster, self.world.rng("accidents"))
@@ -96,7 +99,7 @@ class Season:
         self._used = [
             self.cluster.spawn(self._program(name, number)) for name in NAMES for number in range(2)
         ]
-        if self.mode in (Mode.LIVENESS, Mode.PARITY_LIVENESS):
+        if self.mode in (Mode.LIVENESS, Mode.PARITY_LIVENESS, Mode.CACHE_LIVENESS):
             self._used.append(self.cluster.spawn(self.watch.run()))
             while self.world.now_s() < self.length_s:
                 await self._round()

@@ -15,6 +15,7 @@ from tests.sim.survey import Watch
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import (
+    CacheMode,
     Encryption,
     FailureDomain,
     Layout,
@@ -63,6 +64,7 @@ class Storm:
     disk_bytes = DISK_BYTES
     several_managers = True
     with_parity = False
+    write_back = False
     storm_s = STORM_S
 
     def __init__(self, seed: int) -> None:
@@ -84,6 +86,7 @@ class Storm:
             tuning=varied_tuning(seed),
         )
         self.cluster.with_parity = self.with_parity
+        self.cluster.write_back = self.write_back
         self.world = self.cluster.world
         self.copies = {name: rng.choice((2, 2, 2, 3, 1)) for name in NAMES}
         force = rng.choice((0.3, 1.0, 3.0))
@@ -298,7 +301,8 @@ async def carry_out(cluster: SimCluster, request: Record) -> str:
     if isinstance(request, requests.CreateSnapshot):
         job = await cluster.checker.snapshots.make(request.volume, request.name)
         return f"{job.kind}: {job.state} {job.message}"
-    if isinstance(request, requests.SetVolumeTransport | requests.DeleteSnapshot):
+    settings = requests.SetVolumeTransport | requests.SetVolumeCache | requests.DeleteSnapshot
+    if isinstance(request, settings):
         await cluster.ask(request)
         return "done"
     job = await cluster.job(await cluster.start_job(request))
@@ -325,6 +329,8 @@ def next_request(cluster: SimCluster, rng: random.Random, name: str, copies: int
             layout=layout,
             legs=legs,
         )
+    if cluster.write_back and rng.random() < cluster.changes:
+        return requests.SetVolumeCache(volume=name, cache=rng.choice(list(CacheMode)))
     if cluster.with_parity and rng.random() < cluster.changes:
         layout, legs = _parity_geometry(cluster, rng)
         return requests.SetLayout(volume=name, layout=layout, legs=legs)

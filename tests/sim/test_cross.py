@@ -54,11 +54,13 @@ DEFAULT_SAMPLE = {
     "three-managers/off-for-maintenance/maintain-peer": WAITS,
     "three-managers/changing-managers/maintain-head": DONE,
     "three-managers/served/managers": DONE,
+    "three-hosts-write-back/host-down/cache": DONE,
     "three-hosts-raid5/healthy/widen": REFUSED,
 }
 # These complete the sample, but take several seconds each.
 LONG_SAMPLE = {
     "three-hosts-two-copies/with-snapshot/to-parity": DONE,
+    "two-hosts-write-back-16t/healthy/maintain-peer": DONE,
     "three-hosts-raid5/host-down/maintain-peer": WAITS,
     "four-hosts-raid5-thin/widening/widen": DONE,
     "four-hosts-raid5-16t/healthy/narrow": DONE,

@@ -8,6 +8,7 @@ import pytest
 from tests.contract.exports_world import QemuWorld, qemu_world
 from tests.kernel.loops import flushes
 from tests.transports.nbd_client import NbdClient
+from vastskyd.model.device_names import write_back_name
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
 
@@ -34,6 +35,22 @@ async def test_acknowledged_write_is_durable(world: QemuWorld) -> None:
         await asyncio.to_thread(client.write, number * 4096, b"y" * 4096)
         assert flushes(disk) > before
     client.close()
+    await world.exports.remove(HEAD, EXPORT.extent)
+
+
+async def test_write_back_export_flushes_only_when_asked(world: QemuWorld) -> None:
+    server, disk = world.server(HEAD), world.devices()[0]
+    await world.exports.ensure_server(server)
+    await world.exports.add(EXPORT, disk)
+    for name, write_back in ((write_back_name(EXPORT.name), True), (EXPORT.name, False)):
+        await world.exports.end_paths(HEAD, EXPORT.extent, EXPORT.epoch, write_back=write_back)
+        assert await world.exports.exports() == (EXPORT,)
+        client, before = NbdClient(server.port, name), flushes(disk)
+        await asyncio.to_thread(client.write, 0, b"y" * 4096)
+        assert (flushes(disk) == before) is write_back
+        await asyncio.to_thread(client.flush)
+        assert flushes(disk) > before
+        client.close()
     await world.exports.remove(HEAD, EXPORT.extent)
 
 

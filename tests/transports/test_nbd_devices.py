@@ -10,11 +10,17 @@ from vastskyd.kernel import direct_io
 from vastskyd.model.device_names import PathName
 from vastskyd.model.ids import ExtentId
 from vastskyd.transports.nbd import initiator
-from vastskyd.transports.nbd.backend_identifier import format_path
+from vastskyd.transports.nbd.backend_identifier import format_path, parse_path
 from vastskyd.transports.nbd.initiator import LinuxNbd
 
 FIRST = PathName(ExtentId("00000000000000e1"), 1, 0)
 NEXT = PathName(ExtentId("00000000000000e1"), 2, 0)
+
+
+@pytest.mark.parametrize("cache", ["", "0", "0123456789abcdef"])
+def test_backend_identifier_keeps_the_cache_id(cache: str) -> None:
+    name = PathName(FIRST.extent, 1, 0, 2, cache)
+    assert parse_path(format_path(name)) == name
 
 
 async def test_new_connection_does_not_inherit_the_dead_state_of_its_index(

@@ -28,6 +28,12 @@ def test_disk_metadata_is_flushed(disk: str) -> None:
     assert direct_io.read(disk, MIB, 4096).startswith(SLOT_MAGIC)
 
 
+async def test_extent_is_flushed(disk: str) -> None:
+    before = flushes(disk)
+    await discovery.LinuxDisks(CallsHere()).flush_extent(disk)
+    assert flushes(disk) > before
+
+
 def test_zeros_are_flushed(disk: str) -> None:
     direct_io.write(disk, 2 * MIB, b"x" * 4096)
     before = flushes(disk)

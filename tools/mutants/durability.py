@@ -63,7 +63,7 @@ MUTANTS = (
         "paths-old-ones-do-not-end",
         "a write is sent again while its first try may still reach the disk",
         "vastskyd/head/connections.py",
-        ("        address = await self._end_paths(action)\n", '        address = ""\n'),
+        ("= await self._end_paths(action)\n", '= "", ""\n'),
         "tests/sim/test_late_writes.py::test_a_write_is_not_overtaken_by_its_first_try",
     ),
     mutant(
@@ -124,7 +124,7 @@ MUTANTS = (
         "flush-only-when-asked",
         "what an export server answers may be in the disk's cache, and is lost with its power",
         _COMMANDS,
-        ('"writethrough": True', '"writethrough": False'),
+        ('"writethrough": not write_back', '"writethrough": False'),
         _SERVED,
     ),
     mutant(

@@ -1,6 +1,7 @@
 """All mutants, by promise."""
 
 from tools.mutants import (
+    caches,
     callers,
     connections,
     disks,
@@ -25,6 +26,7 @@ MUTANTS = (
     *quorum.MUTANTS,
     *epochs.MUTANTS,
     *durability.MUTANTS,
+    *caches.MUTANTS,
     *disks.MUTANTS,
     *zeroing.MUTANTS,
     *mending.MUTANTS,

@@ -11,7 +11,7 @@ from tests.sim.snapshots import Contents
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Layout, Transport
+from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
@@ -380,6 +380,18 @@ class ChangeTransport(Operation):
         self.expected.transport = transport
 
 
+class ChangeCache(Operation):
+    """Returns to write-through, which is never refused."""
+
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return setup.write_back
+
+    async def start(self) -> None:
+        cache = CacheMode.WRITE_THROUGH
+        await self.cluster.ask(requests.SetVolumeCache(volume=self.scenario.name, cache=cache))
+
+
 class MaintainHead(Operation):
     """Switches the host off when the cluster says that it can be, and then on again."""
 
@@ -484,6 +496,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "widen": Widen,
     "narrow": Narrow,
     "transport": ChangeTransport,
+    "cache": ChangeCache,
     "maintain-head": MaintainHead,
     "maintain-peer": MaintainPeer,
     "empty-head": EmptyHead,

@@ -36,6 +36,7 @@ class Setup:
     managers: int = 1
     layout: Layout = Layout.RAID1
     thin: bool = False
+    write_back: bool = False
     size_bytes: int = 48 * MIB
     disks: int = 1
     # The names of its operations, if not all of them are worth their time.
@@ -60,7 +61,7 @@ class Setup:
 
     def build(self, seed: int) -> SimCluster:
         options = {} if self.is_large else {"policy": _SLOW_COPIES}
-        return converged(
+        cluster = converged(
             seed,
             self.hosts,
             disks=self.disks,
@@ -70,6 +71,8 @@ class Setup:
             encryption=Encryption.NONE,  # the other transports need that
             **options,
         )
+        cluster.write_back = self.write_back
+        return cluster
 
 
 _RESHAPING = ("grow", "layout", "widen", "narrow")
@@ -84,6 +87,10 @@ SETUPS = {
     "three-hosts": Setup(hosts=3, copies=3),
     "three-hosts-two-copies": Setup(hosts=3, copies=2),
     "three-managers": Setup(hosts=3, copies=3, managers=3),
+    "three-hosts-write-back": Setup(hosts=3, copies=3, write_back=True),
+    "two-hosts-write-back-16t": Setup(
+        2, 2, write_back=True, size_bytes=16 * TIB, only=("grow", "cache", "maintain-peer")
+    ),
     "three-hosts-raid5": Setup(3, 3, layout=Layout.RAID5, only=(*_ON_SEGMENTS, *_ON_HOSTS)),
     "four-hosts-raid5-thin": Setup(
         4, 3, layout=Layout.RAID5, thin=True, only=("widen", "empty-head")

@@ -1,0 +1,484 @@
+"""Write-back volumes on disks that lose every unflushed write with the power."""
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from tests.sim.cluster import APART, REBUILD_DELAY_S, SimCluster, data_grain
+from tests.sim.served import served_on
+from tests.sim.test_cluster import simulate
+from tests.sim.test_recover import lose, recover
+from tests.sim.test_served_volumes import IQN
+from vastskyd.head.observer import observe
+from vastskyd.head.planning.actions import EndWriters, FailLegIo
+from vastskyd.head.planning.teardown import plan_teardown
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Transport
+from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.units import MIB
+from vastskyd.node.agent import NodeAgent
+from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
+from vastskyd.simulator.kernel.disks import FakeMedia
+from vastskyd.simulator.kernel.write_cache import Media, WriteCache
+from vastskyd.storage.service import StorageRole
+
+BACK, THROUGH = CacheMode.WRITE_BACK, CacheMode.WRITE_THROUGH
+HEAD, MANAGER = "h2", "h1"
+GRAINS = 16
+FLUSHED, CACHED = 1, 2
+PLACE = 3
+# md has cleared its bitmap by then.
+IDLE_S = 30.0
+
+
+class _Unlucky(random.Random):
+    def random(self) -> float:
+        return 0.0
+
+
+class _LosesAll(WriteCache):
+    def power_cut(self, media: Media, rng: random.Random) -> None:
+        super().power_cut(media, _Unlucky())
+
+
+class Rig:
+    """A volume of one segment on HEAD. PLACE has been written and flushed."""
+
+    def __init__(self, cluster: SimCluster) -> None:
+        self.cluster, self.world = cluster, cluster.world
+        self.head = self.world.hosts[HEAD]
+        self.hosts: list[str] = []
+
+    async def start(self, copies: int, cache: CacheMode) -> None:
+        for host in self.world.hosts.values():
+            for media in host.media:
+                media.cache = _LosesAll()
+        await self.cluster.do(new_volume(copies=copies, cache=cache))
+        await self.cluster.attach(head=HEAD)
+        self.hosts = [leg.node for leg in (await self.cluster.volume("v")).segments[0].legs]
+        await self.head.write("v", PLACE, FLUSHED)
+        await self.head.flush("v")
+        await asyncio.sleep(IDLE_S)
+
+    async def write(self) -> None:
+        await self.head.write("v", PLACE, CACHED)
+
+    async def reboot(self, *hosts: str) -> None:
+        """The hosts are back before their legs time out."""
+        for host in hosts:
+            self.world.power_cut(host)
+        await asyncio.sleep(0.1)
+        self.cluster.power_on(*hosts)
+
+    def media(self, host: str) -> FakeMedia:
+        return self.world.hosts[host].media[0]
+
+    def stored(self) -> list[int]:
+        """Returns what each leg holds at PLACE."""
+        state = self.cluster.state()
+        return [
+            self.media(state.disk_of(leg.extent).node).data.get(
+                data_grain(state.extents[leg.extent]) + PLACE, 0
+            )
+            for leg in state.volume("v").segments[0].legs
+        ]
+
+    def durable(self) -> list[int]:
+        """Returns what each leg holds at PLACE after its disk has lost its cache."""
+        for host in self.world.hosts.values():
+            for media in host.media:
+                media.power_cut(random.Random())
+        return self.stored()
+
+    async def modes(self) -> list[bool]:
+        return [leg.write_back for leg in (await self.cluster.volume("v")).segments[0].legs]
+
+    async def until_modes(self, *wanted: bool) -> None:
+        async def are_reached() -> bool:
+            paths = (await observe(self.world.ports(HEAD).kernel)).paths
+            cached = sum(path.name.is_cached for path in paths if path.alive)
+            return sorted(await self.modes()) == sorted(wanted) and cached == sum(wanted)
+
+        await self.cluster.until(f"the legs' modes are {wanted}", 60, are_reached)
+
+    async def until_event(self, kind: str, within_s: float = 90) -> None:
+        async def has_happened() -> bool:
+            return kind in await self.cluster.events()
+
+        await self.cluster.until(kind, within_s, has_happened)
+
+    async def until_redundant(self) -> None:
+        await self.cluster.until("redundant", 90, self.cluster.redundant)
+
+
+def new_volume(name: str = "v", **options: object) -> requests.CreateVolume:
+    return requests.CreateVolume(name=name, size_bytes=GRAINS * MIB, **options)
+
+
+def run(body: Callable[[Rig], Awaitable[None]], copies: int = 2, cache: CacheMode = BACK) -> None:
+    async def main(cluster: SimCluster) -> None:
+        rig = Rig(cluster)
+        await rig.start(copies, cache)
+        await body(rig)
+
+    simulate(main, lambda: SimCluster(1, APART))
+
+
+# --- without faults -----------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("cache", "flushes"), [(BACK, 1), (THROUGH, 51)])
+def test_disks_see_only_the_applications_flushes(cache: CacheMode, flushes: int) -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()  # md marks the array and the region as dirty
+        caches = [rig.media(host).cache for host in rig.hosts]
+        before = [each.flushes for each in caches]
+        for _ in range(50):
+            await rig.write()
+        await rig.head.flush("v")
+        assert [each.flushes for each in caches] == [count + flushes for count in before]
+        assert rig.durable() == [CACHED, CACHED]
+
+    run(body, cache=cache)
+
+
+def test_mode_changes_online_without_a_resync() -> None:
+    async def body(rig: Rig) -> None:
+        cluster = rig.cluster
+        writer = cluster.spawn(cluster.checker.keep_writing(HEAD, "v", PLACE, 0.05))
+        for cache in (BACK, THROUGH) * 4:
+            await cluster.ask(requests.SetVolumeCache(volume="v", cache=cache))
+            await rig.until_modes(*[cache is BACK] * 2)
+            await asyncio.sleep(1)
+        writer.cancel()
+        await cluster.until("it is not cached", 10, lambda: not cluster.state_of("v").cached)
+        await rig.write()
+        assert rig.durable() == [CACHED, CACHED]
+        assert "leg-lost" not in await cluster.events()
+
+    run(body, cache=THROUGH)
+
+
+def test_return_to_write_through_notices_a_lost_cache() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        rig.world.kill_daemon(HEAD, down_s=20)
+        await rig.reboot(rig.hosts[0])
+        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
+        await rig.until_event("leg-in-sync")
+        assert rig.durable() == [CACHED, CACHED]
+
+    run(body)
+
+
+# --- the caches survive -------------------------------------------------------------------
+
+
+def test_export_server_restart_needs_no_resync_and_no_manager() -> None:
+    async def body(rig: Rig) -> None:
+        rig.world.kill_daemon(MANAGER, down_s=60)
+        await rig.write()
+        for host in rig.hosts:
+            rig.world.hosts[host].kill_export_server(NodeId(HEAD))
+        async with asyncio.timeout(4):  # before md marks the array as clean
+            await rig.head.flush("v")
+        assert rig.durable() == [CACHED, CACHED]
+        assert "leg-lost" not in await rig.cluster.events()
+
+    run(body)
+
+
+def test_network_outage_of_all_legs_loses_nothing() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        rig.world.partition(HEAD)
+        flush = rig.cluster.spawn(rig.head.flush("v"))
+        await asyncio.sleep(20)
+        rig.world.heal()
+        await flush
+        await rig.until_redundant()
+        assert rig.durable() == [CACHED, CACHED]
+        assert "cache-lost" not in await rig.cluster.events()
+
+    run(body)
+
+
+# --- one leg loses its cache --------------------------------------------------------------
+
+
+@pytest.mark.parametrize("down", ["", HEAD, MANAGER])
+def test_rebooted_leg_is_never_read_before_its_resync(down: str) -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        if down:
+            rig.world.kill_daemon(down, down_s=20)
+        await rig.reboot(rig.hosts[0])
+        assert rig.stored() == [FLUSHED, CACHED]
+        assert await asyncio.gather(*(rig.head.read("v", PLACE) for _ in range(4))) == [CACHED] * 4
+        await rig.head.flush("v")
+        await rig.until_event("leg-in-sync")
+        assert rig.durable() == [CACHED, CACHED]
+        await rig.until_modes(True, True)
+
+    run(body)
+
+
+def test_resync_copies_only_the_regions_that_were_dirty() -> None:
+    async def body(rig: Rig) -> None:
+        for grain in range(GRAINS):
+            await rig.head.write("v", grain, FLUSHED)
+        await asyncio.sleep(IDLE_S)
+        await rig.write()
+        before = rig.media(rig.hosts[1]).done
+        await rig.reboot(rig.hosts[0])
+        await rig.until_event("leg-in-sync")
+        assert rig.stored() == [CACHED, CACHED]
+        assert rig.media(rig.hosts[1]).done - before < GRAINS
+
+    run(body)
+
+
+def test_disk_that_is_plugged_in_again_below_an_idle_connection_is_resynced() -> None:
+    async def body(rig: Rig) -> None:
+        rig.world.kill_daemon(MANAGER, down_s=20)
+        await rig.write()
+        host = rig.world.hosts[rig.hosts[0]]
+        host.insert(host.pull(host.media[0].serial))
+        await asyncio.sleep(4)
+        assert await asyncio.gather(*(rig.head.read("v", PLACE) for _ in range(4))) == [CACHED] * 4
+        await rig.until_event("leg-in-sync")
+        assert rig.stored() == [CACHED, CACHED]
+
+    run(body)
+
+
+def test_failed_flush_is_not_retried() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        media = rig.media(rig.hosts[0])
+        media.power_cut(random.Random())
+        media.failed = True
+        kernel = rig.head.kernel
+        flush = rig.cluster.spawn(rig.head.flush("v"))
+        await kernel.changed.wait()  # the path has failed
+        media.failed = False
+        await flush
+        await rig.until_event("leg-in-sync")
+        assert rig.durable() == [CACHED, CACHED]
+
+    run(body)
+
+
+def test_last_leg_is_write_through() -> None:
+    async def body(rig: Rig) -> None:
+        rig.world.power_cut(rig.hosts[0])
+        await rig.until_event("leg-lost")
+        await rig.until_modes(False, False)
+        assert "the last in-sync leg" in (await rig.cluster.volume("v")).cache_note
+        await rig.write()
+        await rig.reboot(rig.hosts[1])
+        await rig.head.flush("v")
+        assert await rig.head.read("v", PLACE) == CACHED
+
+    run(body)
+
+
+def test_flush_waits_until_the_manager_has_removed_the_leg() -> None:
+    """Otherwise the next head could resync from the leg that lacks the flushed write."""
+
+    async def body(rig: Rig) -> None:
+        rig.world.kill_daemon(MANAGER, down_s=20)
+        await rig.write()
+        rig.world.power_cut(rig.hosts[0])
+        await rig.head.flush("v")
+        assert len(rig.cluster.state_of("v").segments[0].in_sync()) == 2
+
+    run(body, copies=3)
+
+
+def test_next_head_resyncs_what_a_dropped_leg_has_lost() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        rig.world.power_cut(rig.hosts[0])
+        await rig.head.flush("v")
+        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
+        await rig.until_modes(False, False)
+        await rig.cluster.detach()
+        await rig.cluster.attach(head=MANAGER)
+        rig.cluster.power_on(rig.hosts[0])
+        await rig.until_event("leg-in-sync")
+        assert rig.stored() == [CACHED, CACHED]
+
+    run(body)
+
+
+def test_surplus_leg_is_removed() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        await rig.cluster.do(requests.SetCopies(volume="v", copies=2))
+        await rig.head.flush("v")
+        await rig.until_modes(True, True)
+        assert rig.durable() == [CACHED, CACHED]
+
+    run(body, copies=3)
+
+
+# --- several hosts lose power -------------------------------------------------------------
+
+
+def test_legs_are_equal_after_the_head_and_a_storage_host_lost_power() -> None:
+    """md has marked only the surviving leg as clean."""
+
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        rig.world.kill_daemon(HEAD, down_s=60)
+        rig.world.power_cut(rig.hosts[0])
+        await asyncio.sleep(IDLE_S)
+        rig.world.power_cut(HEAD)
+        rig.cluster.power_on(rig.hosts[0])
+        await asyncio.sleep(5)
+        await rig.cluster.attach(head=MANAGER)
+        await asyncio.sleep(IDLE_S)
+        await rig.until_redundant()
+        assert len(set(rig.stored())) == 1
+
+    run(body)
+
+
+def test_flush_fails_if_all_legs_have_lost_their_caches() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        await rig.reboot(*rig.hosts)
+        flush = asyncio.ensure_future(rig.head.flush("v"))
+        await rig.cluster.until("the flush ends", 60, flush.done)
+        assert isinstance(flush.exception(), IoError | PowerLostError)
+        assert "cache-lost" in await rig.cluster.events()
+        await rig.cluster.until("it is attached again", 60, lambda: rig.cluster.attached_on("v"))
+        assert await rig.head.read("v", PLACE) == FLUSHED
+
+    run(body)
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_unreachable_leg_is_awaited_when_the_other_has_lost_its_cache(returns: bool) -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        rig.world.partition(rig.hosts[1])
+        await rig.reboot(rig.hosts[0])
+        flush = asyncio.ensure_future(rig.head.flush("v"))
+        await asyncio.sleep(REBUILD_DELAY_S / 2)
+        assert not flush.done()
+        if returns:
+            rig.world.heal()
+            await flush
+            await rig.until_event("leg-in-sync")
+            assert rig.durable() == [CACHED, CACHED]
+        else:
+            with pytest.raises((IoError, PowerLostError)):
+                await asyncio.wait_for(flush, 2 * REBUILD_DELAY_S)
+
+    run(body)
+
+
+def test_forced_removal_kills_writers_before_a_flush_can_fail() -> None:
+    """md would acknowledge that flush."""
+
+    async def body(rig: Rig) -> None:
+        observed = await observe(rig.world.ports(HEAD).kernel)
+        actions = plan_teardown(rig.cluster.state_of("v").id, observed, {}, force=True)
+        kinds = [type(action) for action in actions]
+        assert kinds.index(EndWriters) < kinds.index(FailLegIo)
+
+    run(body)
+
+
+# --- where write-back is not used ---------------------------------------------------------
+
+
+def test_volume_is_served_only_after_its_legs_are_write_through() -> None:
+    async def body(rig: Rig) -> None:
+        rig.world.kill_daemon(rig.hosts[0], down_s=10)
+        await rig.cluster.ask(requests.ServeVolume(volume="v", initiators=(IQN,)))
+        await rig.cluster.until("it is served", 60, lambda: served_on(rig.cluster, HEAD))
+        await rig.write()
+        assert rig.durable() == [CACHED, CACHED]
+        assert "it is served" in (await rig.cluster.volume("v")).cache_note
+
+    run(body)
+
+
+@pytest.mark.parametrize(
+    ("options", "why"),
+    [
+        ({"layout": Layout.MIRROR}, "its layout is mirror"),
+        ({"layout": Layout.RAID5}, "its layout is raid5"),
+        ({"copies": 1}, "its layout is linear|only one copy"),
+        ({"transport": Transport.ISCSI}, "its transport is iscsi"),
+    ],
+)
+def test_request_is_refused_and_default_falls_back(options: dict[str, object], why: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        with pytest.raises(ConflictError, match=why):
+            await cluster.do(new_volume(cache=BACK, **options))
+        await cluster.create("older", 8 * MIB)
+        await cluster.ask(requests.SetClusterCache(cache=BACK))
+        await cluster.do(new_volume(**options))
+        await cluster.attach(head=HEAD)
+        view = await cluster.volume("v")
+        assert (view.cache, view.cache_note.startswith("not used, because")) == (BACK, True)
+        assert not any(leg.write_back for leg in view.segments[0].legs)
+        assert (await cluster.volume("older")).cache is THROUGH
+
+    simulate(body, lambda: SimCluster(1, encryption=Encryption.NONE, disk_bytes=512 * MIB))
+
+
+def test_older_storage_host_is_write_through(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked = []
+
+    async def as_older(*arguments: object, write_back: bool) -> str:
+        asked.append(arguments)
+        raise InvalidError("there is no request 'flush_paths' here")
+
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        assert rig.durable() == [CACHED, CACHED]
+        assert "does not offer it" in (await rig.cluster.volume("v")).cache_note
+        assert len(asked) == 2
+
+    monkeypatch.setattr(StorageRole, "flush_paths", as_older)
+    run(body)
+
+
+def test_older_head_gets_no_write_back_volume(monkeypatch: pytest.MonkeyPatch) -> None:
+    content = NodeAgent._content
+
+    def as_older(agent: NodeAgent) -> object:
+        revision, parts, problems = content(agent)
+        return revision, parts | {"write_back": False}, problems
+
+    async def body(rig: Rig) -> None:
+        cluster = rig.cluster
+        await cluster.detach()
+        monkeypatch.setattr(NodeAgent, "_content", as_older)
+        rig.world.kill_daemon(HEAD)
+        await asyncio.sleep(10)
+        attach = requests.AttachVolume(volume="v", head=NodeId(HEAD))
+        for request in (attach, new_volume("w", cache=BACK), requests.SetClusterCache(cache=BACK)):
+            with pytest.raises(ConflictError, match="write-back is not supported"):
+                await cluster.ask(request)
+
+    run(body)
+
+
+def test_setting_survives_a_database_rebuild() -> None:
+    async def body(rig: Rig) -> None:
+        await lose(rig.cluster)
+        await recover(rig.cluster)
+        await asyncio.sleep(IDLE_S)
+        assert (await rig.cluster.volume("v")).cache is BACK
+        await rig.until_modes(True, True)
+
+    run(body)

@@ -1,0 +1,137 @@
+"""Mutants of the safeguards of write-back caching."""
+
+from tools.mutants.mutant import Mutant, mutant
+
+_ACTIONS = "vastskyd/head/planning/actions.py"
+_STORAGE = "vastskyd/storage/service.py"
+_RULES = "vastskyd/manager/rules/caches.py"
+_STATE = "vastskyd/manager/state/caches.py"
+_BITMAPS = "vastskyd/kernel/md/lost_writes.py"
+_ON_FILES = "tests/kernel/test_lost_writes.py"
+
+
+def _simulated(name: str, off: str, file: str, change: tuple[str, str], test: str) -> Mutant:
+    return mutant(f"cache-{name}", off, file, change, f"tests/sim/test_write_back.py::test_{test}")
+
+
+MUTANTS = (
+    _simulated(
+        "loss-unnoticed",
+        "a leg whose disk has lost its cache is reconnected and read",
+        "vastskyd/head/connections.py",
+        ("if path.cache != cache}:", "if False}:"),
+        "rebooted_leg_is_never_read_before_its_resync",
+    ),
+    _simulated(
+        "reboot-unnoticed",
+        "the id of a disk's cache never changes",
+        _STORAGE,
+        ('f"{self._kernel.boot_id()} {sequence}"', '""'),
+        "rebooted_leg_is_never_read_before_its_resync",
+    ),
+    _simulated(
+        "replug-unnoticed",
+        "a connection continues on a disk that was plugged in again",
+        _STORAGE,
+        ("await self._cut_cached_paths(spec)", "pass"),
+        "disk_that_is_plugged_in_again_below_an_idle_connection_is_resynced",
+    ),
+    _simulated(
+        "switch-unchecked",
+        "a leg that returns to write-through is not checked for a lost cache",
+        "vastskyd/head/planning/leg_paths.py",
+        ("in ours if path.name.is_cached)", "in ours if path.name.is_cached and leg.write_back)"),
+        "return_to_write_through_notices_a_lost_cache",
+    ),
+    _simulated(
+        "failed-flush-retried",
+        "a flush that failed is sent again, and succeeds",
+        "vastskyd/head/leg_monitor.py",
+        ("    if watched.has_failed:\n", "    if False:\n"),
+        "failed_flush_is_not_retried",
+    ),
+    _simulated(
+        "own-bitmap-ignored",
+        "a returning leg gets only the writes since it was dropped",
+        _ACTIONS,
+        ("        if self.cached and not fresh:\n", "        if False:\n"),
+        "resync_copies_only_the_regions_that_were_dirty",
+    ),
+    _simulated(
+        "bitmaps-not-merged",
+        "an array is assembled from the bitmap of a leg that has lost nothing",
+        _ACTIONS,
+        ("if self.cached else self.legs", "if False else self.legs"),
+        "legs_are_equal_after_the_head_and_a_storage_host_lost_power",
+    ),
+    _simulated(
+        "head-drops-alone",
+        "a flush is acknowledged although a leg of the in-sync set has not executed it",
+        "vastskyd/head/planning/layouts/raid1.py",
+        ("        if segment.spec.cached:\n", "        if False:\n"),
+        "flush_waits_until_the_manager_has_removed_the_leg",
+    ),
+    _simulated(
+        "forgotten-too-early",
+        "a volume counts as write-through while a leg still lacks cached writes",
+        _RULES,
+        ("(wanted or _is_flushed(context, volume))", "True"),
+        "next_head_resyncs_what_a_dropped_leg_has_lost",
+    ),
+    _simulated(
+        "total-loss-ignored",
+        "a volume whose legs have all lost their caches waits for ever",
+        _RULES,
+        ("            attach_on(context, volume, on.head)\n", "            pass\n"),
+        "flush_fails_if_all_legs_have_lost_their_caches",
+    ),
+    _simulated(
+        "intact-leg-not-awaited",
+        "writers are killed although an unreachable leg may have all writes",
+        _RULES,
+        ("(leg.message and is_gone(context, leg.extent))", "(leg.message and not leg.cache_lost)"),
+        "unreachable_leg_is_awaited_when_the_other_has_lost_its_cache",
+    ),
+    _simulated(
+        "teardown-fails-flushes",
+        "a fenced head acknowledges a flush that reached no disk",
+        "vastskyd/head/planning/teardown.py",
+        (" or any(map(observed.is_cached, legs))", ""),
+        "forced_removal_kills_writers_before_a_flush_can_fail",
+    ),
+    _simulated(
+        "last-leg-cached",
+        "the last in-sync leg stays write-back",
+        _STATE,
+        ("if len(segment.in_sync()) < 2 else", "if False else"),
+        "last_leg_is_write_through",
+    ),
+    _simulated(
+        "served-too-early",
+        "a volume is served while a leg is still write-back",
+        "vastskyd/head/planning/serving.py",
+        ("    if _has_cached_paths(spec, observed):\n", "    if False:\n"),
+        "volume_is_served_only_after_its_legs_are_write_through",
+    ),
+    _simulated(
+        "older-head",
+        "a head that does not compare bitmaps gets a write-back volume",
+        "vastskyd/manager/state/node_status.py",
+        ("return self.report is not None and self.report.write_back", "return True"),
+        "older_head_gets_no_write_back_volume",
+    ),
+    mutant(
+        "cache-clean-leg-believed",
+        "a leg that md marked as clean prevents the resync of the others",
+        _BITMAPS,
+        ("direct_io.write(leg, superblock.OFFSET_BYTES, dirty)", "pass"),
+        _ON_FILES,
+    ),
+    mutant(
+        "cache-one-bitmap-believed",
+        "each leg keeps its own bitmap",
+        _BITMAPS,
+        ("        union |= other.dirty\n", "        union |= own.dirty\n"),
+        _ON_FILES,
+    ),
+)
