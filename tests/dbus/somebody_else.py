@@ -23,7 +23,13 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to change
 Call = tuple[str, str, str, Sequence[str]]
 
 # Arguments of which only some words are allowed.
-_TEXTS = {"SetCopiesApart": "host", "SetLayout": "mirror", "SetTransport": "nbd"}
+_TEXTS = {
+    "SetCopiesApart": "host",
+    "SetLayout": "mirror",
+    "SetTransport": "nbd",
+    "SetCache": "write-back",
+    "SetDefaultCache": "write-back",
+}
 
 # Imports its modules first, because the other user may not be able to read them.
 _PROGRAM = """
