@@ -6,19 +6,20 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.sim.cluster import APART, REBUILD_DELAY_S, SimCluster, data_grain
+from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, SimCluster, data_grain
 from tests.sim.served import served_on
 from tests.sim.test_cluster import simulate
 from tests.sim.test_recover import lose, recover
 from tests.sim.test_served_volumes import IQN
+from tests.sim.test_unzeroed_pools import has_old_contents, used
 from vastskyd.head.observer import observe
 from vastskyd.head.planning.actions import EndWriters, FailLegIo
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Transport
+from vastskyd.model.cluster.records import CacheMode, Encryption, FailureDomain, Layout, Transport
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.units import MIB
+from vastskyd.model.units import GIB, MIB
 from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.disks import FakeMedia
@@ -44,6 +45,12 @@ class _LosesAll(WriteCache):
         super().power_cut(media, _Unlucky())
 
 
+def lose_all_cached_writes(cluster: SimCluster) -> None:
+    for host in cluster.world.hosts.values():
+        for media in host.media:
+            media.cache = _LosesAll()
+
+
 class Rig:
     """A volume of one segment on HEAD. PLACE has been written and flushed."""
 
@@ -53,9 +60,7 @@ class Rig:
         self.hosts: list[str] = []
 
     async def start(self, copies: int, cache: CacheMode) -> None:
-        for host in self.world.hosts.values():
-            for media in host.media:
-                media.cache = _LosesAll()
+        lose_all_cached_writes(self.cluster)
         await self.cluster.do(new_volume(copies=copies, cache=cache))
         await self.cluster.attach(head=HEAD)
         self.hosts = [leg.node for leg in (await self.cluster.volume("v")).segments[0].legs]
@@ -383,16 +388,63 @@ def test_unreachable_leg_is_awaited_when_the_other_has_lost_its_cache(returns: b
     run(body)
 
 
+async def check_writers_are_killed_first(cluster: SimCluster, head: str) -> None:
+    observed = await observe(cluster.world.ports(head).kernel)
+    actions = plan_teardown(cluster.state_of("v").id, observed, {}, force=True)
+    kinds = [type(action) for action in actions]
+    assert kinds.index(EndWriters) < kinds.index(FailLegIo)
+
+
 def test_forced_removal_kills_writers_before_a_flush_can_fail() -> None:
     """md would acknowledge that flush."""
+    run(lambda rig: check_writers_are_killed_first(rig.cluster, HEAD))
 
-    async def body(rig: Rig) -> None:
-        observed = await observe(rig.world.ports(HEAD).kernel)
-        actions = plan_teardown(rig.cluster.state_of("v").id, observed, {}, force=True)
-        kinds = [type(action) for action in actions]
-        assert kinds.index(EndWriters) < kinds.index(FailLegIo)
 
-    run(body)
+def test_forced_removal_on_a_single_host_kills_writers_first() -> None:
+    """Its disks keep their caches enabled, although the volume is write-through."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_volume(copies=2))
+        await cluster.attach(head="n1")
+        await check_writers_are_killed_first(cluster, "n1")
+
+    simulate(body, lambda: SimCluster(1, ALONE, copies_apart=FailureDomain.DISK))
+
+
+@pytest.mark.parametrize("then", ["reboot", "detach"])
+def test_pool_commits_no_mapping_to_a_lost_write(then: str) -> None:
+    """The thin metadata is on a segment that still works. If md acknowledged the pool's flush, the
+    new block would show what the disks held before."""
+
+    async def body(cluster: SimCluster) -> None:
+        head = cluster.world.hosts[HEAD]
+        lose_all_cached_writes(cluster)
+        await cluster.do(
+            requests.CreateVolume(name="v", size_bytes=GIB // 4, thin=True, cache=BACK)
+        )
+        await cluster.attach(head=HEAD)
+        with_metadata = [each for each in cluster.state_of("v").segments if each.map_bytes]
+        last = sum(each.length_bytes - each.map_bytes for each in with_metadata) // MIB
+        for number in range(last):
+            await head.write("v", number, FLUSHED)
+        await head.flush("v")
+        await asyncio.sleep(IDLE_S)
+        places = [{leg.node for leg in each.legs} for each in (await cluster.volume("v")).segments]
+        hosts = places[len(with_metadata)]
+        assert hosts not in places[: len(with_metadata)]
+        assert has_old_contents(cluster)
+        await head.write("v", last, CACHED)
+        for host in hosts:
+            cluster.world.power_cut(host)
+        if then == "detach":
+            await cluster.detach()
+        cluster.power_on(*hosts)
+        if then == "detach":
+            await cluster.attach(head=HEAD)
+        await asyncio.sleep(IDLE_S)
+        assert [await head.read("v", number) for number in (last - 1, last)] == [FLUSHED, 0]
+
+    simulate(body, used)
 
 
 # --- where write-back is not used ---------------------------------------------------------

@@ -23,6 +23,7 @@ from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
+    ObservedLeg,
     kernel_name,
     member_state,
     needed_members,
@@ -52,10 +53,9 @@ def plan_teardown(
         return (*released, *(UnmapVolume(name, force) for name in snapshots.values()))
     if seen is not None and not seen.broken_off:
         return (*released, UnmapVolume(seen.dm_name, force))
-    if not force and (stalled := _stalled_parity(volume, observed, failures)):
-        # md would record each leg that stops queueing as failed, and write the journal without a
-        # quorum. So either the legs are dropped as usual, or the arrays stop as in a power cut.
-        commits = pool is not None and pool.made
+    commits = pool is not None and pool.made
+    if not force and (stalled := _stalled_arrays(volume, observed, failures, commits=commits)):
+        # Either their legs are dropped as usual, or the arrays stop as in a power cut.
         if commits and all(_can_continue(array, observed, failures) for array in stalled):
             return ()
         return plan_teardown(volume, observed, failures, force=True)
@@ -93,10 +93,10 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     # When those fail, md acknowledges these writes, so the writers are killed before that.
     used = [leg for leg in legs if leg.queues_io or leg.paths]
     first = [leg for leg in used if observed.works(leg)]
-    if observed.parity_arrays(volume) or any(map(observed.is_cached, legs)):
+    if observed.parity_arrays(volume) or _relies_on_flush(volume, observed):
         # md would record these failures on the legs that still work, and a parity array with too
         # many of them does not assemble again. It would also acknowledge a flush that reached no
-        # write-back leg. So no leg fails until none can be written.
+        # disk cache. So no leg fails until none can be written.
         released += [HoldLegIo(leg.name) for leg in first]
         first = []
     released += [FailLegIo(leg.name) for leg in first]
@@ -110,17 +110,44 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     return released
 
 
-def _stalled_parity(
-    volume: VolumeId, observed: ObservedDevices, failures: Mapping[ExtentId, LegFailure]
+def _relies_on_flush(volume: VolumeId, observed: ObservedDevices) -> bool:
+    """Returns whether an array may have acknowledged writes that are only in disk caches: it is
+    write-back, or has no leg on another host."""
+    return any(
+        any(map(observed.is_cached, legs)) or all(map(observed.is_local, legs))
+        for (owner, _), array in observed.arrays.items()
+        if owner == volume and (legs := observed.members(array))
+    )
+
+
+def _stalled_arrays(
+    volume: VolumeId,
+    observed: ObservedDevices,
+    failures: Mapping[ExtentId, LegFailure],
+    *,
+    commits: bool,
 ) -> list[MdArray]:
-    """Returns the parity arrays and their journals that are broken, or wait for a failed leg."""
-    return [
+    """Returns the arrays whose failed legs must not just stop queueing.
+
+    With parity, md would record each as failed, and write the journal without a quorum. With
+    write-back, it would acknowledge the flush before a pool's last commit, which would then map
+    blocks that were never written.
+    """
+
+    def waits(leg: ObservedLeg) -> bool:
+        return leg.queues_io and leg.name.extent in failures
+
+    stalled = [
         array
         for journal, parity in observed.parity_arrays(volume).items()
         for array in (parity, observed.arrays.get((volume, journal)))
-        if array is not None
-        if array.broken
-        or any(leg.queues_io and leg.name.extent in failures for leg in observed.members(array))
+        if array is not None and (array.broken or any(map(waits, observed.members(array))))
+    ]
+    return stalled + [
+        array
+        for (owner, _), array in observed.arrays.items()
+        if commits and owner == volume
+        if any(waits(leg) and observed.is_cached(leg) for leg in observed.members(array))
     ]
 
 
