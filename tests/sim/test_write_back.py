@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, SimCluster, data_grain
+from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, Shape, SimCluster, data_grain
 from tests.sim.served import served_on
 from tests.sim.test_cluster import simulate
 from tests.sim.test_recover import lose, recover
@@ -16,7 +16,14 @@ from vastskyd.head.observer import observe
 from vastskyd.head.planning.actions import EndWriters, FailLegIo
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import CacheMode, Encryption, FailureDomain, Layout, Transport
+from vastskyd.model.cluster.records import (
+    CacheMode,
+    Encryption,
+    FailureDomain,
+    Layout,
+    Role,
+    Transport,
+)
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB
@@ -33,6 +40,7 @@ FLUSHED, CACHED = 1, 2
 PLACE = 3
 # md has cleared its bitmap by then.
 IDLE_S = 30.0
+PAIR: Shape = {MANAGER: (tuple(Role), 1), HEAD: ((Role.HEAD, Role.STORAGE), 1)}
 
 
 class _Unlucky(random.Random):
@@ -123,13 +131,18 @@ def new_volume(name: str = "v", **options: object) -> requests.CreateVolume:
     return requests.CreateVolume(name=name, size_bytes=GRAINS * MIB, **options)
 
 
-def run(body: Callable[[Rig], Awaitable[None]], copies: int = 2, cache: CacheMode = BACK) -> None:
+def run(
+    body: Callable[[Rig], Awaitable[None]],
+    copies: int = 2,
+    cache: CacheMode = BACK,
+    shape: Shape = APART,
+) -> None:
     async def main(cluster: SimCluster) -> None:
         rig = Rig(cluster)
         await rig.start(copies, cache)
         await body(rig)
 
-    simulate(main, lambda: SimCluster(1, APART))
+    simulate(main, lambda: SimCluster(1, shape))
 
 
 # --- without faults -----------------------------------------------------------------------
@@ -445,6 +458,69 @@ def test_pool_commits_no_mapping_to_a_lost_write(then: str) -> None:
         assert [await head.read("v", number) for number in (last - 1, last)] == [FLUSHED, 0]
 
     simulate(body, used)
+
+
+# --- legs on the head's own disks ---------------------------------------------------------
+
+
+def test_own_disk_keeps_its_cache() -> None:
+    async def body(rig: Rig) -> None:
+        assert await rig.modes() == [True, True]
+        await rig.write()
+        assert rig.durable() == [FLUSHED, FLUSHED]
+
+    run(body, shape=PAIR)
+
+
+def test_own_leg_that_lost_its_cache_with_the_head_is_resynced() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        await rig.reboot(HEAD)
+        assert sorted(rig.stored()) == [FLUSHED, CACHED]
+        await asyncio.sleep(2 * IDLE_S)
+        await rig.until_modes(True, True)
+        assert len(set(rig.stored())) == 1
+
+    run(body, shape=PAIR)
+
+
+def test_own_disk_that_is_plugged_in_again_is_resynced() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        rig.head.insert(rig.head.pull(rig.head.media[0].serial))
+        await rig.head.flush("v")
+        await rig.until_event("leg-in-sync")
+        assert rig.durable() == [CACHED, CACHED]
+
+    run(body, shape=PAIR)
+
+
+def test_own_leg_is_used_directly_after_the_return_to_write_through() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.write()
+        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
+        await asyncio.sleep(IDLE_S)
+        observed = await observe(rig.world.ports(HEAD).kernel)
+        assert sorted(map(observed.is_local, observed.legs.values())) == [False, True]
+        assert rig.durable() == [CACHED, CACHED]
+        assert "leg-lost" not in await rig.cluster.events()
+
+    run(body, shape=PAIR)
+
+
+def test_own_leg_becomes_write_back_at_the_next_attach() -> None:
+    async def body(rig: Rig) -> None:
+        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=BACK))
+        await rig.until_modes(True, False)
+        await asyncio.sleep(IDLE_S)
+        view = await rig.cluster.volume("v")
+        assert view.health == "redundant"
+        assert "until the volume is attached again" in view.cache_note
+        await rig.cluster.detach()
+        await rig.cluster.attach(head=HEAD)
+        await rig.until_modes(True, True)
+
+    run(body, cache=THROUGH, shape=PAIR)
 
 
 # --- where write-back is not used ---------------------------------------------------------

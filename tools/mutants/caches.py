@@ -114,6 +114,13 @@ MUTANTS = (
         "pool_commits_no_mapping_to_a_lost_write",
     ),
     _simulated(
+        "own-leg-never-returns",
+        "a write-back leg on the head's own disk stays out after it has lost its cache",
+        "vastskyd/head/planning/layouts/array_legs.py",
+        ("path.name.network >= 0 or not observed.is_cached(leg)", "True"),
+        "own_disk_that_is_plugged_in_again_is_resynced",
+    ),
+    _simulated(
         "last-leg-cached",
         "the last in-sync leg stays write-back",
         _STATE,

@@ -50,6 +50,11 @@ def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
 
 @pytest.fixture
 def writer(cluster: Cluster) -> Iterator[Future[Result]]:
+    yield start_writer(cluster)
+    cluster.mend()
+
+
+def start_writer(cluster: Cluster) -> Future[Result]:
     """Runs WRITER on a new volume, until the disks hold unflushed writes."""
     cluster.ctl("volume create cached 64M --cache write-back", 90)
     cluster.ctl(f"volume attach cached {HEAD}", 90)
@@ -58,8 +63,7 @@ def writer(cluster: Cluster) -> Iterator[Future[Result]]:
     cluster[HEAD].put("/run/writer.py", WRITER.encode())
     running = cluster[HEAD].begin("exec python3 /run/writer.py", timeout_s=1800)
     until_written(cluster, FLUSHED_BLOCKS + 10)
-    yield running
-    cluster.mend()
+    return running
 
 
 def until_write_back(cluster: Cluster) -> None:

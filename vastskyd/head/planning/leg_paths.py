@@ -26,7 +26,7 @@ from vastskyd.ports.transport import LegPath
 
 def choose_path(spec: VolumeSpec, leg: LegSpec, observed: ObservedDevices) -> LegPath | None:
     """Returns the path that the leg should use now, None if it needs a new connection. A leg that
-    an older release connected directly stays so until the volume is detached."""
+    is connected directly stays so until the volume is detached."""
     live = observed.live_paths(leg.extent, spec.epoch)
     local = [path for path in live if path.name.network < 0]
     seen = observed.legs.get(leg.extent)

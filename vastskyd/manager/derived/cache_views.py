@@ -3,7 +3,7 @@
 from vastskyd.manager.state.caches import leg_obstacle, may_cache, volume_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.records import CacheMode, Volume
-from vastskyd.model.ids import ExtentId
+from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.reported_state import LegCondition, LegStatus
 
 
@@ -22,8 +22,7 @@ def cache_note(
     if on is None or on.mending:
         return ""
     kinds = (
-        leg_obstacle(segment, leg, is_own=context.node_of(leg.extent) == on.head)
-        or f"legs on {context.node_of(leg.extent)}, which does not offer it"
+        leg_obstacle(segment, leg) or _connection_obstacle(context.node_of(leg.extent), on.head)
         for segment in volume.segments
         for leg in segment.legs
         if (status := statuses.get(leg.extent)) is not None
@@ -32,3 +31,9 @@ def cache_note(
     )
     listed = "; ".join(dict.fromkeys(kinds))
     return listed and f"not used for {listed}"
+
+
+def _connection_obstacle(node: NodeId | None, head: NodeId) -> str:
+    if node == head:
+        return "legs on the head's own disks, until the volume is attached again"
+    return f"legs on {node}, which does not offer it"

@@ -156,7 +156,11 @@ def _is_looped_back(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> b
 
     A parity leg must not cache writes, because md releases journal entries while it flushes the
     legs (drivers/md/raid5-cache.c, r5l_do_reclaim). Partitions and loop devices keep their cache.
+    A write-back leg needs NBD's errors: dm-multipath passes a disk's own on to md, which ignores
+    those of flushes.
     """
+    if is_cached(volume, segment) and leg in segment.legs:
+        return True
     change = segment.change
     layout = change.layout if change and leg in change.legs else volume.layout_of(segment)
     traits = LAYOUTS[layout]
@@ -447,10 +451,11 @@ def _leg_spec(
         leaving=leg.extent == leaving,
         port=node.port,
         in_maintenance=node.maintenance is not None,
-        looped_back=own and not local,
+        # Direct writes could overtake those in an export that is being removed.
+        looped_back=own and (not local or (status is not None and status.exported_to == head.id)),
         expected=is_starting and node_status.online and node_status.seen,
         suspect=_is_suspect(context, volume, attachment, segment, node.id),
-        write_back=volume.cached and is_write_back(volume, segment, leg, is_own=own),
+        write_back=volume.cached and is_write_back(volume, segment, leg),
     )
 
 

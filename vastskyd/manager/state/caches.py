@@ -37,22 +37,19 @@ def is_cached(volume: Volume, segment: Segment) -> bool:
     return is_data and volume.layout_of(segment) is Layout.RAID1
 
 
-def leg_obstacle(segment: Segment, leg: Leg, *, is_own: bool) -> str:
-    """Returns why the leg cannot use write-back, as a kind of legs; empty if it can. `is_own`: it
-    is on a disk of the head."""
+def leg_obstacle(segment: Segment, leg: Leg) -> str:
+    """Returns why the leg cannot use write-back, as a kind of legs; empty if it can."""
     layout = segment.layout or (segment.change and segment.change.layout) or Layout.RAID1
     if layout is not Layout.RAID1 or leg.transport is not Transport.NBD:
         return "legs that are being converted"
-    if is_own:
-        return "legs on the head's own disks"
     if leg.state is not LegState.IN_SYNC:
         return "legs that are not in sync"
     return "the last in-sync leg" if len(segment.in_sync()) < 2 else ""
 
 
-def is_write_back(volume: Volume, segment: Segment, leg: Leg, *, is_own: bool) -> bool:
+def is_write_back(volume: Volume, segment: Segment, leg: Leg) -> bool:
     """Returns whether the volume's head should connect the leg in write-back mode."""
     on = volume.attachment
     if not (is_cached(volume, segment) and may_cache(volume)) or on is None or on.mending:
         return False
-    return not leg_obstacle(segment, leg, is_own=is_own)
+    return not leg_obstacle(segment, leg)

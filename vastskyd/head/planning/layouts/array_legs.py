@@ -59,7 +59,7 @@ def observe_segment(
 
 
 def _is_write_back(leg: LegSpec, found: ObservedLeg, observed: ObservedDevices) -> bool:
-    if not leg.write_back:
+    if not leg.write_back or observed.is_local(found):
         return observed.is_cached(found)
     return all(path.name.cache != NO_CACHE for path in observed.paths_of(found))
 
@@ -226,9 +226,12 @@ def unused_legs(
         and kernel_name(leg.device) not in used
         and (
             leg.name.extent not in wanted
-            or (
-                (spec.id, leg.name.segment) in made
-                and not observed.live_paths(leg.name.extent, leg.name.epoch)
-            )
+            or ((spec.id, leg.name.segment) in made and not _is_reachable(leg, observed))
         )
     )
+
+
+def _is_reachable(leg: ObservedLeg, observed: ObservedDevices) -> bool:
+    """A write-back leg on the head's own disk needs a connection, like any other."""
+    paths = observed.live_paths(leg.name.extent, leg.name.epoch)
+    return any(path.name.network >= 0 or not observed.is_cached(leg) for path in paths)
