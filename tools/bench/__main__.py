@@ -13,6 +13,7 @@ from pathlib import Path
 
 from tools.bench import control, data_path, parity, partners, rebuild, scale, shares, snapshots
 from tools.bench.comparison import Disks
+from tools.bench.jobs import RUN_S, all_jobs, writing
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.lab.lab import Lab
 from vastskyd.model.api import views
@@ -55,6 +56,13 @@ def one_round(cluster: Cluster, writer: Writer, rate_kib_s: int) -> float:
     return shared / alone
 
 
+def partners_plan(options: argparse.Namespace) -> partners.Plan:
+    extra = {f"extra{number}": how for number, how in enumerate(options.extra, 1)}
+    jobs = all_jobs(options.seconds)
+    chosen = writing(jobs) if options.writes else jobs
+    return partners.Plan(partners.TWICE | extra, chosen, options.rounds, options.disks)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tools.bench", description=__doc__)
     parser.add_argument("--deb", type=Path, nargs="+", default=())
@@ -77,6 +85,10 @@ def main() -> int:
         metavar="OPTIONS",
         help="with --data or --partners: also measure a volume with two copies and these options"
         " of `volume create`, as in --extra='--transport iscsi'",
+    )
+    parser.add_argument("--seconds", type=int, default=RUN_S, help="with --partners: for each run")
+    parser.add_argument(
+        "--writes", action="store_true", help="with --partners: only writes, and only beside DRBD"
     )
     parser.add_argument("--rebuild", action="store_true", help="rebuild rate after a disk loss")
     parser.add_argument("--parity", action="store_true", help="raid5, raid1 and md built by hand")
@@ -110,7 +122,7 @@ def main() -> int:
         shares.run(options.deb, options.rounds)
         return 0
     if options.partners:
-        partners.run(options.deb, options.rounds, Path("build"), options.disks, options.extra)
+        partners.run(options.deb, Path("build"), partners_plan(options))
         return 0
     with Lab() as lab:
         cluster = make_cluster(lab, options.deb)

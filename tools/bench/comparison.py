@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from functools import partial
 
-from tools.bench.jobs import JOBS, SMALL_FILES, Counts, Job, Speed, counts
+from tools.bench.jobs import Counts, Job, Speed, counts, writing
 from tools.bench.rounds import interleave, ratios, spread
 from tools.lab.disks import MIB
 from tools.lab.guest import Guest
@@ -13,8 +13,6 @@ from tools.lab.guest import Guest
 DISK_BYTES_S, DISK_REQUESTS_S = 4 * MIB, 40
 # About one seek and rotation of a hard disk, and well above the emulated CPU's time per request.
 FLUSH_MS = 10
-
-WRITE_JOBS = {what: job for what, job in JOBS.items() if "write" in what or what == SMALL_FILES}
 
 
 class Disks(StrEnum):
@@ -39,7 +37,7 @@ def compare(
     hosts: Sequence[Guest],
     devices: Mapping[str, str],
     rounds: int,
-    jobs: Mapping[str, Job] = JOBS,
+    jobs: Mapping[str, Job],
 ) -> None:
     """Prints the speed of each device relative to the first one, and what all `hosts` spend on a
     request. The first host is the head."""
@@ -54,7 +52,7 @@ def compare(
         contenders = {name: partial(measure, job, device) for name, device in devices.items()}
         results[what] = interleave(contenders, rounds)
         print(what, *job_lines(results[what]), sep="\n    ", flush=True)
-    writes = [runs for what, runs in results.items() if what in WRITE_JOBS]
+    writes = [results[what] for what in writing(jobs)]
     print(f"all {len(writes)} jobs that write", *summary_lines(writes), sep="\n    ", flush=True)
 
 

@@ -12,11 +12,10 @@ from tools.bench.comparison import (
     DISK_BYTES_S,
     DISK_REQUESTS_S,
     FLUSH_MS,
-    WRITE_JOBS,
     Disks,
     compare,
 )
-from tools.bench.jobs import JOBS, Job, stop_daemons
+from tools.bench.jobs import JOBS, Job, stop_daemons, writing
 from tools.cluster.cluster import Cluster, make_cluster
 from tools.cluster.hosts import DISKS
 from tools.lab.lab import Lab
@@ -51,7 +50,7 @@ class Bench:
         if Disks.SLOW_FLUSH in disks:
             with Lab() as lab:
                 self._start(lab, FLUSH_MS)
-                self._compare(lab, Disks.SLOW_FLUSH.heading, WRITE_JOBS)
+                self._compare(lab, Disks.SLOW_FLUSH.heading, writing(JOBS))
 
     def _start(self, lab: Lab, flush_ms: float = 0) -> Cluster:
         cluster = make_cluster(

@@ -64,21 +64,32 @@ Job = Callable[[Guest, str], Speed]
 
 SMALL_FILES = "small files copied to a new ext4"
 
-JOBS: Mapping[str, Job] = {
-    "4 KiB random writes, queue depth 32": partial(run_fio, "--rw=randwrite --bs=4k --iodepth=32"),
-    "4 KiB random writes, queue depth 1": partial(run_fio, "--rw=randwrite --bs=4k --iodepth=1"),
-    "4 KiB writes, each with fsync": partial(
-        run_fio, "--rw=randwrite --bs=4k --iodepth=1 --fsync=1"
+_FIO_OPTIONS = {
+    "4 KiB random writes, queue depth 32": "--rw=randwrite --bs=4k --iodepth=32",
+    "4 KiB random writes, queue depth 1": "--rw=randwrite --bs=4k --iodepth=1",
+    "4 KiB writes, each with fsync": "--rw=randwrite --bs=4k --iodepth=1 --fsync=1",
+    "4 KiB random reads, queue depth 1": "--rw=randread --bs=4k --iodepth=1",
+    "4 KiB random reads, queue depth 32": "--rw=randread --bs=4k --iodepth=32",
+    "1 MiB sequential writes": "--rw=write --bs=1M --iodepth=4",
+    "1 MiB sequential reads": "--rw=read --bs=1M --iodepth=4",
+    "8 KiB database mix: 70 % reads, fsync every 16 writes": (
+        "--rw=randrw --rwmixread=70 --bs=8k --iodepth=8 --fsync=16"
     ),
-    "4 KiB random reads, queue depth 1": partial(run_fio, "--rw=randread --bs=4k --iodepth=1"),
-    "4 KiB random reads, queue depth 32": partial(run_fio, "--rw=randread --bs=4k --iodepth=32"),
-    "1 MiB sequential writes": partial(run_fio, "--rw=write --bs=1M --iodepth=4"),
-    "1 MiB sequential reads": partial(run_fio, "--rw=read --bs=1M --iodepth=4"),
-    "8 KiB database mix: 70 % reads, fsync every 16 writes": partial(
-        run_fio, "--rw=randrw --rwmixread=70 --bs=8k --iodepth=8 --fsync=16"
-    ),
-    SMALL_FILES: fill_file_system,
 }
+
+
+def all_jobs(seconds: int = RUN_S) -> dict[str, Job]:
+    """Returns the jobs by description. Those of fio run for `seconds`."""
+    timed = {what: f"{options} --runtime={seconds}" for what, options in _FIO_OPTIONS.items()}
+    jobs: dict[str, Job] = {what: partial(run_fio, options) for what, options in timed.items()}
+    return jobs | {SMALL_FILES: fill_file_system}
+
+
+def writing(jobs: Mapping[str, Job]) -> dict[str, Job]:
+    return {what: job for what, job in jobs.items() if "write" in what or what == SMALL_FILES}
+
+
+JOBS = all_jobs()
 
 
 class Counts(msgspec.Struct, frozen=True):

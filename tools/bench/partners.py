@@ -1,9 +1,9 @@
 """The data path beside others on the same hosts, in turn: DRBD (protocol C), and a disk that the
 kernel itself serves by NVMe over TCP. `./run bench --partners` runs it.
 
-Volumes of two copies have one on their head and one on the other host, as DRBD has: by NBD, by
-NVMe, and by NVMe with device-mapper's mirror target in place of md. Volumes of a single copy, one
-for each transport, are on the other host, as the disk that is served to the head.
+Volumes of two copies have one on their head and one on the other host, as DRBD has: by NBD,
+write-through and write-back, by NVMe, and by NVMe with dm-mirror in place of md. Volumes of a
+single copy, one for each transport, are on the other host, as the disk that is served to the head.
 
 On fast disks the emulated CPUs are the bottleneck. Throttled disks take that role, as on servers.
 Disks with slow flushes show what durability costs.
@@ -12,16 +12,16 @@ Disks with slow flushes show what durability costs.
 from collections.abc import Collection, Mapping, Sequence
 from itertools import product
 from pathlib import Path
+from typing import NamedTuple
 
 from tools.bench.comparison import (
     DISK_BYTES_S,
     DISK_REQUESTS_S,
     FLUSH_MS,
-    WRITE_JOBS,
     Disks,
     compare,
 )
-from tools.bench.jobs import JOBS, SMALL_FILES, stop_daemons
+from tools.bench.jobs import SMALL_FILES, Job, stop_daemons, writing
 from tools.cluster.cluster import enrol, eventually, unite
 from tools.cluster.hosts import Hosts
 from tools.lab.download import download
@@ -34,12 +34,11 @@ HEAD, STORE = "head1", "store1"
 SIZE_MIB = 256
 OWN_DISK_MIB = SIZE_MIB + 64
 OURS, SPARE, SERVED = "nvme0", "nvme1", "nvme2"
-SHORT_JOBS = {what: job for what, job in JOBS.items() if what != SMALL_FILES}
-"""Those that end soon on slow disks."""
 TWICE = {
     "two-nbd": "--transport nbd",
     "two-nvme": "--transport nvme",
     "two-mirror": "--transport nvme --layout mirror",
+    "two-cached": "--transport nbd --cache write-back",
 }
 """The options of the volumes with two copies, by name."""
 
@@ -122,9 +121,17 @@ def _new_disk(head: Guest, before: set[str]) -> str:
     return device
 
 
-def run_without_cache(
-    lab: Lab, drbd_utils: Path, twice: Mapping[str, str], rounds: int, disks: Collection[Disks]
-) -> None:
+class Plan(NamedTuple):
+    """`twice` is like TWICE."""
+
+    twice: Mapping[str, str]
+    jobs: Mapping[str, Job]
+    rounds: int
+    disks: Collection[Disks]
+
+
+def run_without_cache(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
+    twice, jobs, rounds, disks = plan
     hosts = [lab[HEAD], lab[STORE]]
     for name, how in twice.items():
         create(lab[HEAD], name, f"--copies 2 {how}")
@@ -135,20 +142,21 @@ def run_without_cache(
     stop_daemons(lab)
     copies = {"DRBD": drbd(lab, drbd_utils)} | copies
     if Disks.FAST in disks:
-        compare(Disks.FAST.heading, hosts, copies, rounds)
+        compare(Disks.FAST.heading, hosts, copies, rounds, jobs)
+    if Disks.FAST in disks and jobs != writing(jobs):
         one["a raw disk over NVMe"] = nvme_tcp(lab)
-        compare(f"{Disks.FAST.heading}, one remote copy", hosts, one, rounds)
+        compare(f"{Disks.FAST.heading}, one remote copy", hosts, one, rounds, jobs)
     if Disks.THROTTLED in disks:
         for host, disk in product(hosts, (OURS, SPARE)):
             host.slow_disk(disk, DISK_BYTES_S, DISK_REQUESTS_S)
-        compare(Disks.THROTTLED.heading, hosts, copies, rounds, SHORT_JOBS)
+        timed = {what: job for what, job in jobs.items() if what != SMALL_FILES}
+        compare(Disks.THROTTLED.heading, hosts, copies, rounds, timed)
 
 
-def run_with_slow_flushes(
-    lab: Lab, drbd_utils: Path, twice: Mapping[str, str], rounds: int
-) -> None:
+def run_with_slow_flushes(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
     """Each volume has its own disks, because vastskyd disables a disk's cache for some volumes.
     They are enrolled one pair at a time, and only the newest has space."""
+    twice, jobs, rounds, _ = plan
     hosts = [lab[HEAD], lab[STORE]]
     for number, (name, how) in enumerate(twice.items()):
         if number:
@@ -158,33 +166,30 @@ def run_with_slow_flushes(
     copies = {how: attach(lab[HEAD], name) for name, how in twice.items()}
     stop_daemons(lab)
     copies = {"DRBD": drbd(lab, drbd_utils)} | copies
-    compare(Disks.SLOW_FLUSH.heading, hosts, copies, rounds, WRITE_JOBS)
+    compare(Disks.SLOW_FLUSH.heading, hosts, copies, rounds, writing(jobs))
 
 
-def start(lab: Lab, debs: Sequence[Path], plan: Mapping[str, Sequence[Disk]]) -> None:
+def start(lab: Lab, debs: Sequence[Path], disks: Mapping[str, Sequence[Disk]]) -> None:
     """Starts a cluster in which the first disk of each host is enrolled."""
     hosts = Hosts(lab, heads=(HEAD,), stores=(STORE,))
-    lab.up(plan, debs=debs, prepare=hosts.put_programs)
-    unite(hosts, plan[HEAD][0].name)
+    lab.up(disks, debs=debs, prepare=hosts.put_programs)
+    unite(hosts, disks[HEAD][0].name)
 
 
-def run(
-    debs: Sequence[Path], rounds: int, build: Path, disks: Collection[Disks], extra: Sequence[str]
-) -> None:
-    """`extra` has the options of further volumes with two copies."""
+def run(debs: Sequence[Path], build: Path, plan: Plan) -> None:
     drbd_utils = download("drbd-utils", build)
-    twice = TWICE | {f"extra{number}": how for number, how in enumerate(extra, 1)}
+    twice, disks = plan.twice, plan.disks
     if Disks.FAST in disks or Disks.THROTTLED in disks:
         spare, served = Disk(SPARE, SIZE_MIB * MIB), Disk(SERVED, SIZE_MIB * MIB)
         ours = (len(twice) + 1) * SIZE_MIB * MIB
         # The volumes with a single copy are placed on the host with more space.
-        plan = {HEAD: [Disk(OURS, ours), spare], STORE: [Disk(OURS, ours + GIB), spare, served]}
+        fast = {HEAD: [Disk(OURS, ours), spare], STORE: [Disk(OURS, ours + GIB), spare, served]}
         with Lab() as lab:
-            start(lab, debs, plan)
-            run_without_cache(lab, drbd_utils, twice, rounds, disks)
+            start(lab, debs, fast)
+            run_without_cache(lab, drbd_utils, plan)
     if Disks.SLOW_FLUSH in disks:
         slow = [Disk(name, OWN_DISK_MIB * MIB, flush_ms=FLUSH_MS) for name in twice]
         slow.append(Disk(SPARE, SIZE_MIB * MIB, flush_ms=FLUSH_MS))
         with Lab() as lab:
             start(lab, debs, {HEAD: slow, STORE: slow})
-            run_with_slow_flushes(lab, drbd_utils, twice, rounds)
+            run_with_slow_flushes(lab, drbd_utils, plan)
