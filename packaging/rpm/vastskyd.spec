@@ -217,6 +217,7 @@ fi
 - Add RAID 5 and RAID 6 across hosts, with online widening and conversion
 - Add S3 object stores, in the cluster or standalone
 - Zero free space in the background, so that volumes are created at once
+- Add optional write-back caching; thin pools start small and are not zeroed
 - Add a simulated cluster, and a check of each host's prerequisites
 - Fix data loss after an unclean stop and on iSCSI exports
 - Let thin pools grow while a host is down
