@@ -34,13 +34,14 @@ def test_own_disk_caches_writes_and_may_lose_them(
         cluster, head = Cluster(lab, hosts), lab[HEAD]
         writer = start_writer(cluster)
 
-        before = head.disk_cache(DISK).counts()
+        cache = head.disk_cache(DISK)
+        before = cache.counts()
         until_written(cluster, 50)
-        after = head.disk_cache(DISK).counts()
+        after = cache.counts()
         assert after.flushes + after.forced_writes < before.flushes + before.forced_writes + 10
 
         head.unplug_disk(DISK)
-        assert head.disk_cache(DISK).counts().dropped_bytes, "no write was lost"
+        assert cache.counts().dropped_bytes, "no write was lost"
         head.plug_disk(DISK)
         until_written(cluster, 5)
         blocks = stop(cluster, writer)
