@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from functools import partial
 
-from tools.bench.jobs import Counts, Job, Speed, counts, writing
+from tools.bench.jobs import Counts, Job, Speed, counts, warm_up, writing
 from tools.bench.rounds import interleave, ratios, spread
 from tools.lab.disks import MIB
 from tools.lab.guest import Guest
@@ -38,11 +38,15 @@ def compare(
     devices: Mapping[str, str],
     rounds: int,
     jobs: Mapping[str, Job],
+    *,
+    warm: bool = False,
 ) -> None:
     """Prints the speed of each device relative to the first one, and what all `hosts` spend on a
-    request. The first host is the head."""
+    request. The first host is the head. `warm` is for disks that complete few requests in a run."""
 
     def measure(job: Job, device: str) -> Run:
+        if warm:
+            warm_up(hosts[0], device)
         before = counts(hosts)
         return job(hosts[0], device), counts(hosts).since(before)
 

@@ -53,6 +53,13 @@ def run_fio(options: str, head: Guest, device: str) -> Speed:
     return Speed(sum(way["iops"] for way in ways), sum(way["total_ios"] for way in ways))
 
 
+def warm_up(head: Guest, device: str) -> None:
+    """Writes to each 16 MiB, so that a short run shows the steady state. md cleans its bitmap
+    within seconds of a pause, whereas DRBD's activity log stays active."""
+    options = "--direct=1 --ioengine=libaio --iodepth=16 --bs=4k --rw=write:16380k --io_size=80k"
+    head.run(f"fio --name=warm --filename={device} {options}", 120)
+
+
 def fill_file_system(head: Guest, device: str) -> Speed:
     """Returns how many files a second are written."""
     nanoseconds, files = map(int, head.run(_FILL.format(device=device), 300).stdout.split())

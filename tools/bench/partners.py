@@ -150,7 +150,7 @@ def run_without_cache(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
         for host, disk in product(hosts, (OURS, SPARE)):
             host.slow_disk(disk, DISK_BYTES_S, DISK_REQUESTS_S)
         timed = {what: job for what, job in jobs.items() if what != SMALL_FILES}
-        compare(Disks.THROTTLED.heading, hosts, copies, rounds, timed)
+        compare(Disks.THROTTLED.heading, hosts, copies, rounds, timed, warm=True)
 
 
 def run_with_slow_flushes(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
