@@ -60,7 +60,9 @@ def partners_plan(options: argparse.Namespace) -> partners.Plan:
     extra = {f"extra{number}": how for number, how in enumerate(options.extra, 1)}
     jobs = all_jobs(options.seconds)
     chosen = writing(jobs) if options.writes else jobs
-    return partners.Plan(partners.TWICE | extra, chosen, options.rounds, options.disks)
+    return partners.Plan(
+        partners.TWICE | extra, chosen, options.rounds, options.disks, options.warm
+    )
 
 
 def main() -> int:
@@ -89,6 +91,9 @@ def main() -> int:
     parser.add_argument("--seconds", type=int, default=RUN_S, help="with --partners: for each run")
     parser.add_argument(
         "--writes", action="store_true", help="with --partners: only writes, and only beside DRBD"
+    )
+    parser.add_argument(
+        "--warm", action="store_true", help="with --partners: steady state on throttled disks"
     )
     parser.add_argument("--rebuild", action="store_true", help="rebuild rate after a disk loss")
     parser.add_argument("--parity", action="store_true", help="raid5, raid1 and md built by hand")

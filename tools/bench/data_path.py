@@ -74,7 +74,7 @@ class Bench:
     def _compare(self, lab: Lab, heading: str, jobs: Mapping[str, Job] = JOBS) -> None:
         hosts = [lab[name] for name in (HEAD, *STORES) if lab[name].is_running]
         devices = {how: f"/dev/vastsky/{name}" for name, how in self._options.items()}
-        compare(heading, hosts, devices, self._rounds, jobs, warm=Disks.THROTTLED.heading in heading)
+        compare(heading, hosts, devices, self._rounds, jobs)
 
     def _throttled(self, cluster: Cluster) -> None:
         lab = cluster.lab

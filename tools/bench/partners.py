@@ -122,16 +122,17 @@ def _new_disk(head: Guest, before: set[str]) -> str:
 
 
 class Plan(NamedTuple):
-    """`twice` is like TWICE."""
+    """`twice` is like TWICE. `warm`: on throttled disks, md's bitmap is set before each run."""
 
     twice: Mapping[str, str]
     jobs: Mapping[str, Job]
     rounds: int
     disks: Collection[Disks]
+    warm: bool
 
 
 def run_without_cache(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
-    twice, jobs, rounds, disks = plan
+    twice, jobs, rounds, disks, warm = plan
     hosts = [lab[HEAD], lab[STORE]]
     for name, how in twice.items():
         create(lab[HEAD], name, f"--copies 2 {how}")
@@ -150,13 +151,13 @@ def run_without_cache(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
         for host, disk in product(hosts, (OURS, SPARE)):
             host.slow_disk(disk, DISK_BYTES_S, DISK_REQUESTS_S)
         timed = {what: job for what, job in jobs.items() if what != SMALL_FILES}
-        compare(Disks.THROTTLED.heading, hosts, copies, rounds, timed, warm=True)
+        compare(Disks.THROTTLED.heading, hosts, copies, rounds, timed, warm=warm)
 
 
 def run_with_slow_flushes(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
     """Each volume has its own disks, because vastskyd disables a disk's cache for some volumes.
     They are enrolled one pair at a time, and only the newest has space."""
-    twice, jobs, rounds, _ = plan
+    twice, jobs, rounds = plan.twice, plan.jobs, plan.rounds
     hosts = [lab[HEAD], lab[STORE]]
     for number, (name, how) in enumerate(twice.items()):
         if number:
