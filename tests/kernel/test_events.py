@@ -1,6 +1,7 @@
 """Checks that a failed source of kernel events is reported once, and used again later."""
 
 import asyncio
+import errno
 import os
 import socket
 from collections.abc import Callable, Iterator
@@ -49,6 +50,22 @@ async def news_until(events: KernelEvents, done: Callable[[], bool]) -> None:
     async with asyncio.timeout(HANG_LIMIT_S):
         while not done():
             await events.wait(1)
+
+
+async def test_control_node_without_a_driver_is_ignored(
+    told: Told, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse() -> int:
+        raise OSError(errno.ENODEV, "No such device")
+
+    monkeypatch.setattr("vastskyd.kernel.devicemapper.ioctl.open_events", refuse)
+    events = KernelEvents(cast(LinuxNbd, told))
+    try:
+        told.theirs.send(b"x")
+        await news_until(events, partial(told.has_heard, 0))
+    finally:
+        events.close()
+    assert told.heard
 
 
 async def test_failing_event_source_is_logged_once_and_reopened(told: Told) -> None:

@@ -5,6 +5,7 @@ and block devices that appear or disappear. After an event all devices have to b
 """
 
 import asyncio
+import errno
 import os
 import select
 from collections.abc import Callable
@@ -83,8 +84,13 @@ class KernelEvents:
         asyncio.get_running_loop().add_reader(self._epoll.fileno(), self._handle_events)
         for fd in self._uevents.filenos():
             self._watch(fd, select.EPOLLIN, self._uevents.take)
-        if os.path.exists(ioctl.CONTROL):
+        try:
             self._control = ioctl.open_events()
+        except OSError as error:
+            # libdevmapper creates the node even if the kernel has no device-mapper.
+            if error.errno not in (errno.ENOENT, errno.ENODEV):
+                raise
+        else:
             self._watch(self._control, select.EPOLLIN, self._handle_dm)
 
     def _watch(self, fd: int, mask: int, handler: Callable[[], bool]) -> None:
