@@ -2,7 +2,7 @@
 disk; tests/udev/test_smartctl.py has smartctl's output for these."""
 
 from tests.contract.world import World
-from vastskyd.model.cluster.records import SmartHealth
+from vastskyd.model.cluster.smart import SmartHealth
 
 MIB = 1024 * 1024
 

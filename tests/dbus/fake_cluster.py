@@ -22,10 +22,10 @@ from vastskyd.model.cluster.records import (
     Role,
     ScrubResult,
     Severity,
-    SmartHealth,
     VolumeState,
 )
 from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import ClusterId, DiskId, JobId, NodeId, VolumeId
 from vastskyd.model.record import Record

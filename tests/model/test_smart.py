@@ -5,8 +5,18 @@ import itertools
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vastskyd.model.cluster.records import SmartErrors, SmartHealth, SmartHistory, SmartReading
-from vastskyd.model.cluster.smart import SmartLimits, WarningKind, follow, is_blank, news, warnings
+from vastskyd.model.cluster.smart import (
+    SmartErrors,
+    SmartHealth,
+    SmartHistory,
+    SmartLimits,
+    SmartReading,
+    WarningKind,
+    follow,
+    is_blank,
+    news,
+    warnings,
+)
 
 LIMITS = SmartLimits()
 DAY_S = 86_400.0

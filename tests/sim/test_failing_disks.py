@@ -17,8 +17,8 @@ from tests.sim.test_matrix import SPREAD, _is_ok, _says, media_of
 from tests.tiers import Select, long_except, sweep
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import DiskState, SmartHealth
-from vastskyd.model.cluster.smart import SmartLimits
+from vastskyd.model.cluster.records import DiskState
+from vastskyd.model.cluster.smart import SmartHealth, SmartLimits
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB

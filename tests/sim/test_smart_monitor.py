@@ -3,7 +3,7 @@
 import asyncio
 import random
 
-from vastskyd.model.cluster.records import SmartHealth, SmartReading
+from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import DiskId
 from vastskyd.simulator import loop

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from tests.sim.cluster import LEG_TIMEOUT_S, POLICY, SimCluster
 from tests.sim.test_cluster import at_the_end, attached, simulate
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import SmartHealth, SmartReading
+from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.simulator.kernel.disks import FAILING
 
 

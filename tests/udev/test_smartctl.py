@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vastskyd.model.cluster.records import SmartHealth, SmartReading
+from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.udev.smartctl_json import parse
 
 OUTPUTS = Path(__file__).parent / "smart"

@@ -8,7 +8,7 @@ import pytest
 
 from vastskyd.kernel import subprocesses
 from vastskyd.kernel.subprocesses import Outcome
-from vastskyd.model.cluster.records import SmartHealth
+from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.udev.smartctl import TIMEOUT_S, LinuxSmart
 
 OUTPUTS = Path(__file__).parent / "smart"

@@ -4,7 +4,9 @@ was lost."""
 from tools.mutants.mutant import mutant
 
 _STORAGE = "vastskyd/storage/service.py"
-_AS_WANTED = "and export == _wanted"
+_SPECS = "vastskyd/storage/extent_specs.py"
+_AS_WANTED = "and export == wanted"
+_AS_WANTED_BUT = "and __import__('msgspec').structs.replace(export, {}) == wanted"
 _WISHES = "vastskyd/storage/extent_metadata.py"
 _MOVING = "vastskyd/manager/rules/attachment.py"
 _PLAN = "vastskyd/manager/rules/reconcile.py"
@@ -65,19 +67,15 @@ MUTANTS = (
     mutant(
         "epoch-old-export-stays",
         "an export of an older epoch is left to its head",
-        _STORAGE,
-        (_AS_WANTED, "and msgspec.structs.replace(export, epoch=spec.epoch) == _wanted"),
+        _SPECS,
+        (_AS_WANTED, _AS_WANTED_BUT.format("epoch=spec.epoch")),
         f"{_ROLE}::test_exports_are_removed_when_their_epoch_ends",
     ),
     mutant(
         "epoch-old-key-stays",
         "an export goes on under the name that the old head knows",
-        _STORAGE,
-        (
-            _AS_WANTED,
-            "and msgspec.structs.replace(export, name=export_name(spec.id, spec.export_key)) =="
-            " _wanted",
-        ),
+        _SPECS,
+        (_AS_WANTED, _AS_WANTED_BUT.format("name=export_name(spec.id, spec.export_key)")),
         f"{_ROLE}::test_exports_are_removed_when_their_epoch_ends",
     ),
     mutant(

@@ -5,7 +5,7 @@ from typing import Protocol
 
 import msgspec
 
-from vastskyd.model.cluster.records import SmartReading
+from vastskyd.model.cluster.smart import SmartReading
 
 
 class BlockDevice(msgspec.Struct, frozen=True):

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from vastskyd.model.cluster.records import SmartHealth
+from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.disk_selection import is_in_use, match
 from vastskyd.model.errors import (
     ConflictError,

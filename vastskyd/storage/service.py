@@ -10,9 +10,7 @@ import msgspec
 
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import (
-    clone_extent_dm_name,
     export_key,
-    export_name,
     extent_dm_name,
     extent_dm_uuid,
     parse_extent_uuid,
@@ -39,6 +37,7 @@ from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage.background_zeroing import BackgroundZeroing
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 from vastskyd.storage.extent_metadata import find, with_specs
+from vastskyd.storage.extent_specs import dm_name, is_uncached, is_wanted, wanted_export
 from vastskyd.storage.extent_status import CONDITIONS, local_legs, pool_extent_status
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.smart_monitor import SmartMonitor
@@ -376,7 +375,7 @@ class StorageRole:
         stale = [
             export
             for export in observed.exports
-            if (spec := wanted.get(export.extent)) is None or not _matches(export, spec)
+            if (spec := wanted.get(export.extent)) is None or not is_wanted(export, spec)
         ]
         for export in stale:
             await self._exports.remove(export.head, export.extent)
@@ -396,7 +395,7 @@ class StorageRole:
         in_use = local_legs(mapped)
         await self._turn_off_write_caches(desired, in_use)
         for spec in desired.extents:
-            device = devices.get(_dm_name(spec))
+            device = devices.get(dm_name(spec))
             if spec.head is None or (spec.head, spec.id) in exported or device is None:
                 continue
             if spec.id in in_use and not spec.in_pool:
@@ -405,7 +404,7 @@ class StorageRole:
                 continue
             if not (spec.in_pool or self._is_fenced(spec)):
                 continue
-            export = _wanted_export(spec, spec.head)
+            export = wanted_export(spec, spec.head)
             with self._retried(f"export of {spec.id} to {spec.head}"):
                 await self._exports.add(export, device)
 
@@ -444,7 +443,7 @@ class StorageRole:
         Records the disks that the kernel's targets cannot export because of their cache.
         """
         served = {spec.disk for spec in desired.extents if not spec.transport.flushes_writes}
-        direct = {spec.disk for spec in desired.extents if spec.id in local and _is_uncached(spec)}
+        direct = {spec.disk for spec in desired.extents if spec.id in local and is_uncached(spec)}
         self._cached = {}
         for disk in sorted(served | direct):
             enrolled = self._enrolled.get(disk)
@@ -544,7 +543,7 @@ class StorageRole:
         statuses += [
             pool_extent_status(spec, served.get(spec.id))
             for spec in desired.extents
-            if spec.in_pool and _dm_name(spec) in names
+            if spec.in_pool and dm_name(spec) in names
         ]
         return self._with_disks(desired, StorageReportedState(extents=tuple(statuses)))
 
@@ -597,34 +596,5 @@ class StorageRole:
         )
 
 
-def _is_uncached(spec: ExtentSpec) -> bool:
-    """Returns whether the head's own disk does without its cache. Parity requires that, and with a
-    leg on another host each write waits for a durable one anyway."""
-    return spec.recovery.parity is not None or len({leg.node for leg in spec.recovery.legs}) > 1
-
-
 def _is_empty(desired: StorageDesiredState) -> bool:
     return not (desired.disks or desired.extents or desired.servers)
-
-
-def _dm_name(spec: ExtentSpec) -> str:
-    return clone_extent_dm_name(spec.id) if spec.in_pool else extent_dm_name(spec.id)
-
-
-def _wanted_export(spec: ExtentSpec, head: NodeId) -> Export:
-    return Export(
-        head=head,
-        extent=spec.id,
-        epoch=spec.epoch,
-        name=export_name(spec.id, spec.export_key),
-        transport=spec.transport,
-        sector_bytes=spec.sector_bytes,
-    )
-
-
-def _matches(export: Export, spec: ExtentSpec) -> bool:
-    return (
-        spec.presence is ExtentPresence.PRESENT
-        and spec.head is not None
-        and export == _wanted_export(spec, spec.head)
-    )

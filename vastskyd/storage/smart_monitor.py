@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping
 
-from vastskyd.model.cluster.records import SmartHealth, SmartReading
+from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.model.ids import DiskId
 from vastskyd.ports.disks import Smart
 from vastskyd.ports.host import Clock

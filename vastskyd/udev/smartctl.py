@@ -1,7 +1,7 @@
 """Reads the SMART health of disks with smartctl. Implements ports.Smart."""
 
 from vastskyd.kernel import subprocesses
-from vastskyd.model.cluster.records import SmartReading
+from vastskyd.model.cluster.smart import SmartReading
 from vastskyd.udev.smartctl_json import parse
 
 # A disk with bad sectors responds slowly; a command that times out in the kernel takes this long.

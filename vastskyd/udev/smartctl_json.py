@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from vastskyd.model.cluster.records import SmartHealth, SmartReading
+from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.model.errors import DECODE_ERRORS
 
 # Bits of smartctl's exit status, see smartctl(8). The others summarise logs and attributes, which

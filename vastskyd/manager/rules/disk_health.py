@@ -3,15 +3,15 @@
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.model.cluster.records import (
-    SERVING,
-    Disk,
-    DiskState,
-    Severity,
+from vastskyd.model.cluster.records import SERVING, Disk, DiskState, Severity
+from vastskyd.model.cluster.smart import (
     SmartHealth,
     SmartReading,
+    SmartWarning,
+    follow,
+    news,
+    warnings,
 )
-from vastskyd.model.cluster.smart import SmartWarning, follow, news, warnings
 
 
 def follow_smart(context: PlanningContext, disk: Disk, reading: SmartReading) -> None:

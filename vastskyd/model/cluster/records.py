@@ -15,6 +15,7 @@ from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
 from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.cluster.smart import SmartHistory
 from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, Record, SparseRecord
@@ -196,65 +197,6 @@ SERVING = frozenset({DiskState.ONLINE, DiskState.FAILING, DiskState.DRAINING})
 
 EVACUATING = frozenset({DiskState.FAILING, DiskState.DRAINING})
 """The states in which a disk is being evacuated."""
-
-
-class SmartHealth(StrEnum):
-    """A disk's SMART health self-assessment."""
-
-    PASSED = "passed"
-    FAILING = "failing"
-    UNKNOWN = "unknown"
-
-
-class SmartErrors(Record):
-    """A disk's error counters; unsupported counters are 0."""
-
-    reallocated: int = 0
-    pending: int = 0
-    media: int = 0
-
-
-class SmartReading(Record):
-    """A disk's SMART data. Values that the disk does not report are None."""
-
-    health: SmartHealth
-    reason: str = ""
-    """Why the health is failing or unknown."""
-    model: str = ""
-    reallocated: int | None = None
-    """Reallocated sectors."""
-    pending: int | None = None
-    """Sectors that are pending reallocation."""
-    media_errors: int | None = None
-    """Errors that could not be corrected."""
-    wear_percent: int | None = None
-    """How much of the disk's rated life is used up."""
-    spare_percent: int | None = None
-    """How much of its spare capacity is left."""
-    spare_least_percent: int | None = None
-    """The spare capacity threshold below which the disk warns."""
-    temperature_c: int | None = None
-    power_on_h: int | None = None
-    notes: tuple[str, ...] = ()
-    """Other human-readable warnings."""
-
-    def errors(self) -> SmartErrors:
-        return SmartErrors(
-            reallocated=self.reallocated or 0,
-            pending=self.pending or 0,
-            media=self.media_errors or 0,
-        )
-
-
-class SmartHistory(SparseRecord):
-    """A disk's SMART data as of its last change."""
-
-    last: SmartReading
-    read_s: PointInTime
-    base: SmartErrors
-    """The baseline with which later error counters are compared."""
-    grown_s: PointInTime = 0.0
-    """When an error counter last grew; 0 if never."""
 
 
 class Disk(SparseRecord):

@@ -1,4 +1,4 @@
-"""Interprets a disk's SMART readings: whether its errors increase, and what to warn about.
+"""Defines and interprets a disk's SMART readings: whether its errors increase, and warnings.
 
 Only a failing health status causes data to be moved. Warnings are informational, because many disks
 work for years with such values.
@@ -8,7 +8,66 @@ from enum import StrEnum
 
 import msgspec
 
-from vastskyd.model.cluster.records import SmartErrors, SmartHealth, SmartHistory, SmartReading
+from vastskyd.model.record import PointInTime, Record, SparseRecord
+
+
+class SmartHealth(StrEnum):
+    """A disk's SMART health self-assessment."""
+
+    PASSED = "passed"
+    FAILING = "failing"
+    UNKNOWN = "unknown"
+
+
+class SmartErrors(Record):
+    """A disk's error counters; unsupported counters are 0."""
+
+    reallocated: int = 0
+    pending: int = 0
+    media: int = 0
+
+
+class SmartReading(Record):
+    """A disk's SMART data. Values that the disk does not report are None."""
+
+    health: SmartHealth
+    reason: str = ""
+    """Why the health is failing or unknown."""
+    model: str = ""
+    reallocated: int | None = None
+    """Reallocated sectors."""
+    pending: int | None = None
+    """Sectors that are pending reallocation."""
+    media_errors: int | None = None
+    """Errors that could not be corrected."""
+    wear_percent: int | None = None
+    """How much of the disk's rated life is used up."""
+    spare_percent: int | None = None
+    """How much of its spare capacity is left."""
+    spare_least_percent: int | None = None
+    """The spare capacity threshold below which the disk warns."""
+    temperature_c: int | None = None
+    power_on_h: int | None = None
+    notes: tuple[str, ...] = ()
+    """Other human-readable warnings."""
+
+    def errors(self) -> SmartErrors:
+        return SmartErrors(
+            reallocated=self.reallocated or 0,
+            pending=self.pending or 0,
+            media=self.media_errors or 0,
+        )
+
+
+class SmartHistory(SparseRecord):
+    """A disk's SMART data as of its last change."""
+
+    last: SmartReading
+    read_s: PointInTime
+    base: SmartErrors
+    """The baseline with which later error counters are compared."""
+    grown_s: PointInTime = 0.0
+    """When an error counter last grew; 0 if never."""
 
 
 class SmartLimits(msgspec.Struct, frozen=True):

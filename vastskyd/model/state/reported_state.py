@@ -9,7 +9,8 @@ from typing import ClassVar
 
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
-from vastskyd.model.cluster.records import SmartReading, Transport
+from vastskyd.model.cluster.records import Transport
+from vastskyd.model.cluster.smart import SmartReading
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from vastskyd.model.cluster.records import SmartHealth, SmartReading
+from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, SLOT_BYTES, SLOT_OFFSETS_BYTES
 from vastskyd.model.ondisk.disk_metadata_codec import MAGIC

@@ -1,6 +1,6 @@
 """Simulates smartctl over the disks of one host."""
 
-from vastskyd.model.cluster.records import SmartHealth, SmartReading
+from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.model.errors import NotFoundError
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import KernelState

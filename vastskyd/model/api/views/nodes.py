@@ -3,10 +3,8 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from vastskyd.model.cluster.records import (
-    Role,
-    SmartHealth,
-)
+from vastskyd.model.cluster.records import Role
+from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.record import Duration, PointInTime, Record
 
