@@ -9,7 +9,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import SetManagers
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.manager_records import KeptCa
-from vastskyd.model.cluster.records import Cluster, Role, Severity
+from vastskyd.model.cluster.records import CacheMode, Cluster, Role, Severity
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers
@@ -23,13 +23,7 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     wanted = tuple(context.records.node(node).id for node in dict.fromkeys(request.managers))
     _check_set(context, cluster, wanted)
     check_service_managers(context, (node for node in wanted if node not in managers_of(cluster)))
-    reported = [node for node in wanted if context.node_status[node].report is not None]
-    older = [node for node in reported if not context.node_status[node].knows_parity]
-    if older and has_parity_volumes(context):
-        raise older_release(older, "managing volumes with parity")
-    older = [node for node in reported if not context.node_status[node].knows_unzeroed_pools]
-    if older and any(each.pool and each.pool.unzeroed for each in context.records.volumes.values()):
-        raise older_release(older, "managing this cluster's thin pools")
+    _check_features(context, wanted)
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
         if is_same:
@@ -42,6 +36,21 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     else:
         context.records.put(msgspec.structs.replace(cluster, new_managers=wanted))
     return context.records.jobs[job.id]
+
+
+def _check_features(context: PlanningContext, wanted: tuple[NodeId, ...]) -> None:
+    """Raises ConflictError if a manager's release does not know a feature that is in use."""
+    reported = [node for node in wanted if context.node_status[node].report is not None]
+    volumes = context.records.volumes.values()
+    older = [node for node in reported if not context.node_status[node].knows_parity]
+    if older and has_parity_volumes(context):
+        raise older_release(older, "managing volumes with parity")
+    older = [node for node in reported if not context.node_status[node].knows_unzeroed_pools]
+    if older and any(each.pool and each.pool.unzeroed for each in volumes):
+        raise older_release(older, "managing this cluster's thin pools")
+    older = [node for node in reported if not context.node_status[node].knows_write_back]
+    if older and any(each.cached or each.cache is CacheMode.WRITE_BACK for each in volumes):
+        raise older_release(older, "managing write-back volumes")
 
 
 def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
