@@ -28,6 +28,7 @@ from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB
 from vastskyd.node.agent import NodeAgent
+from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.write_cache import Media, WriteCache
@@ -508,6 +509,41 @@ def test_own_leg_is_used_directly_after_the_return_to_write_through() -> None:
     run(body, shape=PAIR)
 
 
+def test_own_leg_is_not_used_directly_while_it_is_exported() -> None:
+    """A direct write could overtake one that the export server still holds."""
+
+    async def body(rig: Rig) -> None:
+        calls = ((HEAD, "exports.remove", number) for number in range(1, 1000))
+        rig.world.plan = ScriptedFaults(dict.fromkeys(calls, Fault(FaultKind.FAIL)))
+        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
+        await asyncio.sleep(IDLE_S)
+        assert not rig.cluster.state_of("v").cached
+        observed = await observe(rig.world.ports(HEAD).kernel)
+        assert not any(map(observed.is_local, observed.legs.values()))
+
+    run(body, shape=PAIR)
+
+
+def test_writes_do_not_wait_for_a_broken_leg_when_the_other_has_lost_its_cache() -> None:
+    """The own leg is still direct, and its disk is back before the other leg's loss is known."""
+
+    async def body(rig: Rig) -> None:
+        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=BACK))
+        await rig.until_modes(True, False)
+        rig.world.power_cut(MANAGER)
+        media = rig.head.pull(rig.head.media[0].serial)
+        write = asyncio.ensure_future(rig.write())
+        await asyncio.sleep(10)
+        rig.head.insert(media)
+        rig.cluster.power_on(MANAGER)
+        await rig.cluster.until("the write ends", 60, write.done)
+        assert isinstance(write.exception(), IoError | PowerLostError)
+        await rig.cluster.until("it is attached again", 60, lambda: rig.cluster.attached_on("v"))
+        assert await rig.head.read("v", PLACE) == FLUSHED
+
+    run(body, cache=THROUGH, shape=PAIR)
+
+
 def test_own_leg_becomes_write_back_at_the_next_attach() -> None:
     async def body(rig: Rig) -> None:
         await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=BACK))
@@ -597,6 +633,8 @@ def test_older_head_gets_no_write_back_volume(monkeypatch: pytest.MonkeyPatch) -
         for request in (attach, new_volume("w", cache=BACK), requests.SetClusterCache(cache=BACK)):
             with pytest.raises(ConflictError, match="write-back is not supported"):
                 await cluster.ask(request)
+        with pytest.raises(ConflictError, match="managing write-back volumes"):
+            await cluster.ask(requests.SetManagers(managers=(MANAGER, HEAD, "s1")))
 
     run(body)
 

@@ -121,6 +121,20 @@ MUTANTS = (
         "own_disk_that_is_plugged_in_again_is_resynced",
     ),
     _simulated(
+        "own-leg-direct-too-early",
+        "a leg on the head's own disk is used directly while its export still exists",
+        "vastskyd/manager/derived/desired_state.py",
+        ("(status is not None and status.exported_to == head.id)", "False"),
+        "own_leg_is_not_used_directly_while_it_is_exported",
+    ),
+    _simulated(
+        "broken-leg-awaited",
+        "writes wait for a leg that is never retried",
+        _RULES,
+        ("leg.cache_lost or leg.broken or", "leg.cache_lost or"),
+        "writes_do_not_wait_for_a_broken_leg_when_the_other_has_lost_its_cache",
+    ),
+    _simulated(
         "last-leg-cached",
         "the last in-sync leg stays write-back",
         _STATE,

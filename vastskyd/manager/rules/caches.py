@@ -60,11 +60,12 @@ def restart_after_cache_loss(context: PlanningContext) -> None:
 def _has_lost_writes(
     context: PlanningContext, segment: Segment, statuses: dict[ExtentId, LegStatus]
 ) -> bool:
-    """An unreachable leg may still have all writes, so it is waited for until it is given up."""
+    """An unreachable leg may still have all writes, so it is waited for until it is given up. A
+    broken one is not: its head never retries it while the set has another leg."""
     legs = [statuses[extent] for extent in segment.in_sync() if extent in statuses]
     if not any(leg.cache_lost for leg in legs):
         return False
     left = [leg for leg in legs if not (leg.message and is_gone(context, leg.extent))]
     stale = (LegCondition.OUT, LegCondition.RECOVERING)
-    is_hopeless = all(leg.cache_lost or leg.condition in stale for leg in left)
+    is_hopeless = all(leg.cache_lost or leg.broken or leg.condition in stale for leg in left)
     return is_hopeless and len(left) >= recovery_quorum(len(segment.in_sync()))
