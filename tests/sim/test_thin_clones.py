@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
+from tests.sim.shapes import converged
 from tests.sim.test_clones import HEAD, OTHER, at_the_end, copied, write_to
 from tests.sim.test_cluster import simulate
 from tests.sim.test_pending_snapshots import fail_steps
@@ -192,6 +193,19 @@ def test_clone_of_a_fragmented_volume_includes_merged_gaps(monkeypatch: pytest.M
         await at_the_end(cluster, v=HEAD, w=OTHER)
 
     simulate(body, small)
+
+
+def test_clone_is_not_deleted_while_a_storage_host_reconnects() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=24 * MIB, thin=True))
+        await cluster.attach(head="n1")
+        for number in range(13):
+            assert await cluster.checker.write("n1", "v", number)
+        job = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+        cluster.world.kill_daemon(cluster.manager)
+        await copied(cluster, job)
+
+    simulate(body, lambda: converged(1, 2))
 
 
 def test_clone_that_cannot_be_extended_fails_and_blocks_nothing() -> None:

@@ -5,6 +5,7 @@ import msgspec
 from vastskyd.manager.rules.copy_changes import missing_bytes
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.pools import with_step, without_device
+from vastskyd.manager.state.absences import awaits_storage_host
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.geometry import with_own_layout
 from vastskyd.manager.state.leg_status import volume_status
@@ -126,6 +127,8 @@ def _follow_overflow(context: PlanningContext, volume: Volume, source: CloneSour
     try:
         _extend(context, volume, source, clone, needed_bytes)
     except (NoSpaceError, ConflictError) as error:
+        if awaits_storage_host(context):
+            return
         message = (
             f"clone {clone.name} is deleted, because it cannot get the {format_size(needed_bytes)}"
             f" that the contents of volume {volume.name} need: {error.message}"

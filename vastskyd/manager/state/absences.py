@@ -41,6 +41,14 @@ def is_restarting(context: PlanningContext, node: NodeId) -> bool:
     return not (in_maintenance or context.node_status[node].online or is_down(context, node))
 
 
+def awaits_storage_host(context: PlanningContext) -> bool:
+    """Returns whether a lack of space may end within seconds, as after a restart of the manager."""
+    statuses = context.node_status
+    return any(is_restarting(context, node) for node in absent_nodes(context)) or any(
+        statuses[node].online and statuses[node].report is None for node in context.records.nodes
+    )
+
+
 def is_released(context: PlanningContext, node: Node) -> bool:
     """Returns whether the node is in maintenance and may be off at any moment. A node that still
     waits for its turn does not count, or two such nodes would wait for each other."""
