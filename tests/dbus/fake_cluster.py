@@ -362,6 +362,8 @@ class FakeCluster:
             requests.ExplainPlacement: lambda: PLACEMENT,
             requests.SetStandby: requests.Done,
             requests.RenameVolume: requests.Done,
+            requests.SetLabels: requests.Done,
+            requests.SetForGuest: requests.Done,
             requests.SetCopiesApart: requests.Done,
             requests.SetClusterCache: requests.Done,
             requests.SetClusterTransport: requests.Done,

@@ -81,6 +81,7 @@ async def test_introspection_lists_properties_and_methods(
         ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".Failover",
         ".GetStatistics", ".Grow", ".ListChanges", ".RemoveShareUser", ".Rename", ".Rollback",
         ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetCopies",
+        ".SetForGuest", ".SetLabels",
         ".SetLayout", ".SetShare", ".SetSharePassword", ".SetSnapshotSchedule", ".SetStandby",
         ".SetTransport", ".Share", ".Snapshot", ".StopServing", ".Unshare",
     ]  # fmt: skip

@@ -129,6 +129,8 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "Grow", "ta{sv}", [1 << 30, {}], "change-volume", DATA),
     (VOLUME, "SetCopies", "xa{sv}", [3, {}], "change-volume", DATA),
     (VOLUME, "SetLayout", "sa{sv}", ["mirror", {}], "change-volume", DATA),
+    (VOLUME, "SetLabels", "asasa{sv}", [["a=b"], [], {}], "change-volume", DATA),
+    (VOLUME, "SetForGuest", "ba{sv}", [True, {}], "change-volume", DATA),
     (VOLUME, "SetTransport", "sa{sv}", ["nbd", {}], "change-volume", DATA),
     (VOLUME, "SetCache", "sa{sv}", ["write-back", {}], "change-volume", DATA),
     (VOLUME, "Serve", "asa{sv}", [["iqn.2020-01.com.example:a"], {}], "change-volume", DATA),

@@ -142,7 +142,7 @@ class Watch:
             for host in self._world.hosts.values()
             for block in host.kernel.blocks.values()
             if getattr(block, "uuid", "")
-            == VolumeDeviceName(volume.id, volume.attachment.epoch).dm_uuid()
+            == VolumeDeviceName(volume.id, volume.attachment.epoch, volume.for_guest).dm_uuid()
         }
 
     # --- when all has been mended -----------------------------------------------------------------

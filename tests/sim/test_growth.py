@@ -74,7 +74,7 @@ def test_refused_growth_changes_nothing() -> None:
         await attached(cluster, 2, HEAD)
         extents = set(cluster.state().extents)
         for size_bytes, error, words in (
-            (BEFORE, ConflictError, "cannot shrink"),
+            (BEFORE - MIB, ConflictError, "cannot shrink"),
             (BEFORE // 2, ConflictError, "cannot shrink"),
             (1 << 50, NoSpaceError, "too large for a volume"),
         ):
@@ -143,7 +143,7 @@ def test_growth_can_be_cancelled() -> None:
         await attached(cluster, 2, HEAD)
         job = await cluster.start_job(GROW)
         with pytest.raises(ConflictError, match="growing already"):
-            await cluster.ask(GROW)
+            await cluster.ask(requests.GrowVolume(volume="v", size_bytes=AFTER + MIB))
         await cluster.ask(requests.CancelJob(job=job.id))
         assert (await cluster.job(job)).state is JobState.FAILED
         assert (await cluster.volume("v")).size_bytes == BEFORE

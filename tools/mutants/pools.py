@@ -10,7 +10,7 @@ MUTANTS = (
         "pool-maps-unzeroed-space",
         "the initial metadata of a volume that has grown maps old disk contents",
         "vastskyd/head/planning/pools.py",
-        ("table, plain_bytes(spec))", "table, spec.size_bytes)"),
+        ("align_up(plain_bytes(spec))", "spec.size_bytes"),
         f"{_TESTS}::test_change_before_the_pool_is_first_used_exposes_nothing[growth]",
     ),
     mutant(

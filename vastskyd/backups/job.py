@@ -301,12 +301,13 @@ def _volume(work: Work) -> BackedUpVolume:
 
 def _info(volume: BackedUpVolume) -> VolumeInfo:
     thin = "yes" if volume.thin else "no"
+    guest = {"for_guest": "yes"} if volume.for_guest else {}
     return VolumeInfo(
         id=volume.id,
         name=volume.name,
         size_bytes=volume.size_bytes,
         sector_bytes=volume.sector_bytes,
-        settings={"copies": str(volume.copies), "layout": volume.layout, "thin": thin},
+        settings={"copies": str(volume.copies), "layout": volume.layout, "thin": thin} | guest,
     )
 
 
@@ -322,6 +323,7 @@ def _described(info: VolumeInfo) -> BackedUpVolume:
         copies=copies,
         layout=info.settings.get("layout", ""),
         thin=info.settings.get("thin") == "yes",
+        for_guest=info.settings.get("for_guest") == "yes",
     )
 
 

@@ -333,9 +333,22 @@ VOLUME = Interface(
         ),
         Method(
             "Grow", requests.GrowVolume,
-            "Grows the volume online. A file system on it must be resized separately.",
+            "Grows the volume online. A file system on it must be resized separately. A repeated"
+            " call succeeds, or returns the running job. A clone grows once it has been copied.",
             Action.CHANGE_VOLUME, target=("volume",),
             raises=(ConflictError, NoSpaceError, NotFoundError),
+        ),
+        Method(
+            "SetLabels", requests.SetLabels,
+            "Removes labels of the volume, and then adds or replaces labels.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(ConflictError, NotFoundError),
+        ),
+        Method(
+            "SetForGuest", requests.SetForGuest,
+            "Sets whether the detached volume is the disk of a virtual machine.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "SetCopies", requests.SetCopies,
@@ -475,6 +488,8 @@ VOLUME = Interface(
         Property("Cache", "cache"),
         Property("Initiators", "initiators"),
         Property("Thin", "thin"),
+        Property("Labels", "labels"),
+        Property("ForGuest", "for_guest"),
         Property("Snapshots", "snapshots"),
         Property("SpaceBytes", "space_bytes"),
         Property("SpaceUsedBytes", "space_used_bytes"),

@@ -213,6 +213,7 @@ def _volume(name: VolumeDeviceName, device: DmDevice) -> ObservedVolume:
         below=device.slaves,
         size_bytes=device.size_bytes,
         suspended=device.suspended,
+        for_guest=name.for_guest,
     )
 
 

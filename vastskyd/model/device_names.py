@@ -24,7 +24,7 @@ _POOL = re.compile(r"VASTSKY-(?:POOL|MAP|SPACE)-([0-9a-f]{24})-(\d{1,10})")
 _SNAPSHOT = re.compile(r"VASTSKY-SNAPSHOT-([0-9a-f]{24})-(\d{1,8})-(\d{1,10})")
 _SOURCE = re.compile(r"VASTSKY-SOURCE-([0-9a-f]{24})-(\d{1,8})-(\d{1,10})")
 _CLONE = re.compile(r"VASTSKY-CLONE-([0-9a-f]{24})-([0-9a-f]{16})-(\d{1,10})")
-_VOLUME = re.compile(r"VASTSKY-VOLUME-([0-9a-f]{24})-(\d{1,10})")
+_VOLUME = re.compile(r"VASTSKY-VOLUME-([0-9a-f]{24})-(\d{1,10})(-GUEST)?")
 
 
 IQN_PREFIX = "iqn.2026-01.org.vastsky:"
@@ -202,19 +202,23 @@ class CloneExtentName(msgspec.Struct, frozen=True):
 
 
 class VolumeDeviceName(msgspec.Struct, frozen=True):
-    """A volume's device on a head. The epoch distinguishes devices of different attachments."""
+    """A volume's device on a head. The epoch distinguishes devices of different attachments.
+    udev does not probe the device if it is `for_guest`."""
 
     volume: VolumeId
     epoch: int
+    for_guest: bool = False
 
     def dm_uuid(self) -> str:
-        return f"VASTSKY-VOLUME-{self.volume}-{self.epoch}"
+        return f"VASTSKY-VOLUME-{self.volume}-{self.epoch}{'-GUEST' if self.for_guest else ''}"
 
     @staticmethod
     @lru_cache(_CACHE_SIZE)
     def parse(dm_uuid: str) -> "VolumeDeviceName | None":
         match = _VOLUME.fullmatch(dm_uuid)
-        return None if match is None else VolumeDeviceName(VolumeId(match[1]), int(match[2]))
+        if match is None:
+            return None
+        return VolumeDeviceName(VolumeId(match[1]), int(match[2]), for_guest=bool(match[3]))
 
 
 NO_CACHE = "0"

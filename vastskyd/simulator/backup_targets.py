@@ -18,7 +18,7 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.state.backup_state import FoundBackup, RunInput, RunStatus
-from vastskyd.model.units import GRAIN_BYTES
+from vastskyd.model.units import GRAIN_BYTES, align_up
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op
 from vastskyd.simulator.kernel.dm import DmBlock
@@ -226,7 +226,7 @@ class FakeRun:
         with self._device() as block:
             for offset, length in ranges:
                 grain = offset // GRAIN_BYTES
-                end = min(offset + length, volume.size_bytes) // GRAIN_BYTES
+                end = align_up(min(offset + length, volume.size_bytes)) // GRAIN_BYTES
                 grains = {at: value for at, value in grains.items() if not grain <= at < end}
                 while grain < end:
                     count = await self._io(block, Bio(Op.HOLE, grain, end - grain))

@@ -14,7 +14,7 @@ import msgspec
 from vastskyd.model.api.views import VolumeCopy
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, InvalidError
 from vastskyd.model.ids import snapshot_content, snapshot_name
-from vastskyd.model.units import MIB
+from vastskyd.model.units import MIB, SECTOR_BYTES
 
 MAGIC = b"vastsky volume stream 1\n"
 BLOCK_BYTES = 4096
@@ -45,7 +45,8 @@ def is_zeros(content: bytes) -> bool:
 
 
 class StreamWriter:
-    """Writes a stream. Data must be added in ascending order, in whole blocks."""
+    """Writes a stream. Data must be added in ascending order, in whole blocks except at the end
+    of the volume."""
 
     def __init__(self, write: Callable[[bytes], object], copy: VolumeCopy) -> None:
         self._write = write
@@ -66,7 +67,8 @@ class StreamWriter:
         for end in range(BLOCK_BYTES, len(content) + BLOCK_BYTES, BLOCK_BYTES):
             if is_zeros(content[end - BLOCK_BYTES : end]):
                 self._add_data(offset_bytes + begin, content[begin : end - BLOCK_BYTES])
-                self._add_zeros(offset_bytes + end - BLOCK_BYTES, offset_bytes + end)
+                last = min(end, len(content))
+                self._add_zeros(offset_bytes + end - BLOCK_BYTES, offset_bytes + last)
                 begin = end
         self._add_data(offset_bytes + begin, content[begin:])
 
@@ -132,7 +134,7 @@ class StreamReader:
                 snapshot_content(each)
         except (*DECODE_ERRORS, InvalidError) as error:
             self._fail(f"invalid header: {error}")
-        if copy.size_bytes <= 0 or copy.size_bytes % BLOCK_BYTES:
+        if copy.size_bytes <= 0 or copy.size_bytes % SECTOR_BYTES:
             self._fail(f"invalid volume size {copy.size_bytes}")
         return copy
 
@@ -147,7 +149,8 @@ class StreamReader:
             part = Part(offset, length, content)
             if kind == _HEAD or offset < position or part.end_bytes > self.copy.size_bytes:
                 self._fail("a part is out of order or out of range")
-            if not length or offset % BLOCK_BYTES or length % BLOCK_BYTES:
+            is_last = part.end_bytes == self.copy.size_bytes
+            if not length or offset % BLOCK_BYTES or (length % BLOCK_BYTES and not is_last):
                 self._fail("a part is empty or not block-aligned")
             position = part.end_bytes
             yield part

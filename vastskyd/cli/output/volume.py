@@ -17,7 +17,7 @@ from vastskyd.cli.output.text import (
 from vastskyd.model.api import views
 from vastskyd.model.cluster.records import CacheMode, ScrubResult, Transport
 from vastskyd.model.cluster.serving import ServiceKind
-from vastskyd.model.units import format_size
+from vastskyd.model.units import MIB, format_size
 
 _VERDICT_COLUMNS = (
     Column("NODE"), Column("PATH", least=16), Column("NEEDED", spare=2), Column("FREE", spare=1),
@@ -76,12 +76,15 @@ def _legs(view: views.VolumeView) -> str:
 
 def show_volume(view: views.VolumeView) -> None:
     thin = ", thin" if view.thin else ""
+    exact = f" ({view.size_bytes} bytes)" if view.size_bytes % MIB else ""
     print_properties(
         (
             ("Volume", f"{view.name} ({view.id})"),
             ("Size", f"{format_size(view.size_bytes)}, {_legs(view)}, {view.layout}{thin}"),
             ("Raw size", raw_cell(view)),
             ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
+            ("Guest disk", f"yes{exact}" if view.for_guest else ""),
+            ("Labels", " ".join(view.labels)),
             ("Created", format_time(view.created_s) if view.created_s else ""),
             ("State", paint(view.state)),
             ("Health", health(view)),

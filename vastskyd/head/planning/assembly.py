@@ -39,10 +39,17 @@ from vastskyd.head.planning.observed import (
     ObservedSegment,
     kernel_name,
 )
-from vastskyd.head.planning.pools import first_bytes, plain_bytes, plan_pool, pool_table, report_of
+from vastskyd.head.planning.pools import (
+    device_name,
+    first_bytes,
+    plain_bytes,
+    plan_pool,
+    pool_table,
+    report_of,
+)
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.cluster.records import LegState
-from vastskyd.model.device_names import LegName, VolumeDeviceName, volume_dm_name
+from vastskyd.model.device_names import LegName, volume_dm_name
 from vastskyd.model.errors import DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
@@ -375,10 +382,13 @@ def _expose(draft: Draft, segments: list[ObservedSegment]) -> None:
 def _map(draft: Draft, parts: tuple[LinearTarget, ...]) -> None:
     """Plans the device of a volume that is mapped directly onto its segments."""
     spec, observed = draft.spec, draft.observed
-    name, seen = VolumeDeviceName(spec.id, spec.epoch), observed.volumes.get(spec.id)
+    name, seen = device_name(draft), observed.volumes.get(spec.id)
     if seen is None or not seen.usable:
         draft.actions.append(MapVolume(name, volume_dm_name(spec.name), parts))
     elif seen.dm_name != volume_dm_name(spec.name) and not seen.broken_off:
         draft.actions.append(RenameVolume(seen.dm_name, volume_dm_name(spec.name)))
-    elif seen.below and set(seen.below) != {kernel_name(part.device) for part in parts}:
+    elif seen.below and (
+        set(seen.below) != {kernel_name(part.device) for part in parts}
+        or 0 < seen.size_bytes < sum(part.length_bytes for part in parts)
+    ):
         draft.actions.append(MoveVolume(name, volume_dm_name(spec.name), parts))

@@ -48,6 +48,7 @@ class ObservedVolume(msgspec.Struct, frozen=True):
     below: tuple[str, ...] = ()
     size_bytes: int = 0
     suspended: bool = False
+    for_guest: bool = False
 
     @property
     def usable(self) -> bool:

@@ -41,6 +41,7 @@ from vastskyd.model.device_names import (
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import PoolSpec, SnapshotSpec, VolumeSpec
 from vastskyd.model.state.reported_state import PoolReport
+from vastskyd.model.units import align_up
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import PoolStatus, PoolTable
 
@@ -71,6 +72,13 @@ def plain_bytes(spec: VolumeSpec) -> int:
     return min(spec.size_bytes, sum(segment.length_bytes for segment in before))
 
 
+def device_name(draft: Draft) -> VolumeDeviceName:
+    """Returns the name of the volume's device. An existing device keeps its UUID, even if a rebuild
+    of the manager's database has lost the volume's settings."""
+    spec, seen = draft.spec, draft.observed.volumes.get(draft.spec.id)
+    return VolumeDeviceName(spec.id, spec.epoch, (seen or spec).for_guest)
+
+
 def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
     """Plans the pool and its thin devices. Returns whether the volume's device must stay directly
     on its segments, because it is in use and the pool is not recorded yet."""
@@ -81,7 +89,7 @@ def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
     if seen is None or not seen.made:
         is_new = PoolStep(number=1, kind=StepKind.CREATE) in pool.steps
         if not pool.mapped:
-            draft.actions.append(WriteMetadata(name, table, plain_bytes(spec)))
+            draft.actions.append(WriteMetadata(name, table, align_up(plain_bytes(spec))))
         draft.actions.append(MakePool(name, table, is_new))
     elif seen.status.condition is PoolCondition.DAMAGED:
         draft.wait("its thin metadata is damaged")
@@ -140,9 +148,7 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
     is_origin = any(step.kind is StepKind.SNAPSHOT and step.device == pool.device for step in steps)
     if volume is not None and is_origin:
         size_bytes = volume.size_bytes
-    mapped = MapThinVolume(
-        VolumeDeviceName(spec.id, spec.epoch), dm_name, seen.name, pool.device, size_bytes
-    )
+    mapped = MapThinVolume(device_name(draft), dm_name, seen.name, pool.device, size_bytes)
     if (volume is not None and volume.broken_off) or plan_removal(draft, pool):
         return
     if volume is not None and volume.dm_name != dm_name:

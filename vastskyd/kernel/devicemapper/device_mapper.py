@@ -200,7 +200,8 @@ def _ensure_linear(name: str, uuid: str, targets: tuple[LinearTarget, ...], *, p
     table = tables.linear(
         tuple((sysfs.device_number(t.device), t.offset_bytes, t.length_bytes) for t in targets)
     )
-    device = active_table.ensure(name, uuid, table, ioctl.PUBLIC if public else ioctl.INTERNAL)
+    udev = ioctl.udev_flags(uuid) if public else ioctl.INTERNAL
+    device = active_table.ensure(name, uuid, table, udev)
     if public:
         _refuse_discards(device)
     return device
@@ -259,7 +260,8 @@ def _end_writers(name: str) -> tuple[str, ...]:
 
 
 def _rename(name: str, new_name: str) -> str:
-    answer = ioctl.call(Command.DEV_RENAME, name, udev=ioctl.PUBLIC, new_name=new_name)
+    udev = ioctl.udev_flags(ioctl.call(Command.DEV_STATUS, name).uuid)
+    answer = ioctl.call(Command.DEV_RENAME, name, udev=udev, new_name=new_name)
     return f"/dev/dm-{answer.minor}"
 
 

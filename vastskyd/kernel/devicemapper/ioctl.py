@@ -77,8 +77,9 @@ INTERNAL = (
     | UdevFlag.DISABLE_OTHER_RULES
     | UdevFlag.DISABLE_LIBRARY_FALLBACK
 )
-# udev must not look for file systems on a snapshot: the volume's own has the same UUID.
-SNAPSHOT = UdevFlag.PRIMARY_SOURCE | UdevFlag.DISABLE_DISK_RULES
+# udev must not look for file systems on a snapshot: the volume's own has the same UUID. Nor on
+# the disk of a guest, whose LVM volumes and arrays it would activate.
+UNPROBED = UdevFlag.PRIMARY_SOURCE | UdevFlag.DISABLE_DISK_RULES
 
 
 class Target(msgspec.Struct, frozen=True):
@@ -101,9 +102,9 @@ class Answer(msgspec.Struct, frozen=True):
 
 def udev_flags(uuid: str) -> UdevFlag:
     """Returns the udev flags for the device with this UUID."""
-    if VolumeDeviceName.parse(uuid) is not None:
-        return PUBLIC
-    return INTERNAL if SnapshotDeviceName.parse(uuid) is None else SNAPSHOT
+    if (volume := VolumeDeviceName.parse(uuid)) is not None:
+        return UNPROBED if volume.for_guest else PUBLIC
+    return INTERNAL if SnapshotDeviceName.parse(uuid) is None else UNPROBED
 
 
 def cookie(flags: UdevFlag) -> int:

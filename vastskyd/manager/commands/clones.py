@@ -8,6 +8,7 @@ clone can be used at once, and has every write when its own copies take over.
 import msgspec
 
 from vastskyd.manager.commands.copies import check_layout
+from vastskyd.manager.commands.guest_disks import check_guest_sectors, check_managers
 from vastskyd.manager.commands.snapshots import (
     check_pools,
     check_space,
@@ -17,16 +18,18 @@ from vastskyd.manager.commands.snapshots import (
 )
 from vastskyd.manager.rules.clones import with_clone, with_clone_segments
 from vastskyd.manager.rules.copy_changes import missing_bytes
-from vastskyd.manager.state.capacity import wanted_copies
+from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
 from vastskyd.manager.state.clones import check_copied
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.guest_disks import rounded_size
 from vastskyd.manager.state.new_ids import new_volume_id
-from vastskyd.manager.state.new_segments import place_for
+from vastskyd.manager.state.new_segments import check_thin_size, place_for
 from vastskyd.manager.state.pools import (
     METADATA_MIN_BYTES,
     STEP_MIN_BYTES,
     PoolSpace,
     allocated,
+    check_pool_size,
     is_thin,
     metadata_for,
     metadata_left_bytes,
@@ -37,6 +40,7 @@ from vastskyd.manager.state.sector_sizes import sector_bytes
 from vastskyd.model.api.requests import CloneVolume
 from vastskyd.model.clone_sources import source_disk
 from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pools import CLONES_MAX, Pool
 from vastskyd.model.cluster.records import (
@@ -47,7 +51,7 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.errors import ConflictError, ExistsError
 from vastskyd.model.ids import volume_name
-from vastskyd.model.units import GRAIN_BYTES, align_up
+from vastskyd.model.units import GRAIN_BYTES, align_up, format_unrounded
 
 _FIRST_EPOCH = 1
 """Marks a clone as already written, since it starts with its source's data."""
@@ -74,10 +78,14 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     _check_count(source, pool)
     if snapshot is None:
         check_space(context, source, pool, "be cloned")
-    size_bytes = align_up(source.size_bytes if snapshot is None else snapshot.size_bytes)
+    size_bytes = source.size_bytes if snapshot is None else snapshot.size_bytes
     clone = _new_volume(context, source, name, size_bytes, request.copies)
-    space = PoolSpace(0, size_bytes)
+    clone = _with_options(context, source, clone, request)
+    space = PoolSpace(0, align_up(clone.size_bytes))
     if is_thin(source) and _supports_thin_clones(context, source):
+        if clone.size_bytes > size_bytes:
+            check_pool_size(msgspec.structs.replace(clone, pool=pool), clone.size_bytes)
+            check_thin_size(clone.size_bytes, placement_policy(context, clone.copies, clone.layout))
         space = _thin_space(context, source, pool, clone)
         unzeroed = pool.unzeroed or supports_unzeroed(context, ())
         own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed, block_bytes=pool.block_bytes)
@@ -90,6 +98,29 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     context.event(Severity.INFO, "volume-cloned", clone.id, f"volume {name} is a clone of {of}")
     total_bytes = missing_bytes(context, context.records.volumes[clone.id])
     return context.start_job(JobKind.CLONE, clone.id, name, total_bytes=total_bytes)
+
+
+def _with_options(
+    context: PlanningContext, source: Volume, clone: Volume, request: CloneVolume
+) -> Volume:
+    """Returns the clone with its requested size and settings. A larger clone needs nothing else,
+    because the device from which it is copied reads as zeros beyond the source's end."""
+    for_guest, size_bytes = source.for_guest or request.for_guest, clone.size_bytes
+    if request.size_bytes not in (0, size_bytes):
+        size_bytes = rounded_size(request.size_bytes, for_guest=for_guest)
+    if size_bytes < clone.size_bytes:
+        raise ConflictError(
+            f"the source has {format_unrounded(clone.size_bytes)}, and its clone cannot be smaller",
+            hint="specify a larger size, or none",
+        )
+    if for_guest and not source.for_guest:
+        check_guest_sectors(context, source)
+    labels = changed_labels((), request.labels)
+    clone = msgspec.structs.replace(
+        clone, size_bytes=size_bytes, labels=labels, for_guest=for_guest
+    )
+    check_managers(context, clone)
+    return clone
 
 
 def _supports_thin_clones(context: PlanningContext, source: Volume) -> bool:
@@ -114,8 +145,8 @@ def _thin_space(context: PlanningContext, source: Volume, pool: Pool, clone: Vol
     (rules/clones.py).
     """
     report, pool_bytes = pool_report(context, source), allocated(source.segments).data_bytes
-    used_bytes = min(
-        clone.size_bytes, align_up(pool_bytes if report is None else report.used_bytes)
+    used_bytes = align_up(
+        min(clone.size_bytes, source.size_bytes, report.used_bytes if report else pool_bytes)
     )
     whole_bytes = min(metadata_for(clone.size_bytes, pool.block_bytes), metadata_left_bytes(()))
     metadata_bytes = min(align_up(used_bytes // _METADATA_SHARE), whole_bytes)
@@ -141,7 +172,7 @@ def _new_volume(
     count, layout = source.copies, source.layout
     if copies or not LAYOUTS[layout].parity_legs:
         wanted = layout if LAYOUTS[layout].mirrored else DEFAULT_LAYOUT
-        count, layout = wanted_copies(size_bytes, copies or count, wanted)
+        count, layout = wanted_copies(max(size_bytes, VOLUME_MIN_BYTES), copies or count, wanted)
     check_layout(context, layout)
     return Volume(
         id=new_volume_id(context),

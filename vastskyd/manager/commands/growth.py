@@ -2,23 +2,13 @@
 
 import msgspec
 
-from vastskyd.manager.state.clones import check_copied
+from vastskyd.manager.rules.growth import begin_growth
+from vastskyd.manager.state.clones import check_copied, source_of
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.guest_disks import older_managers, rounded_size
 from vastskyd.manager.state.leg_status import volume_status
-from vastskyd.manager.state.new_segments import (
-    check_thin_size,
-    extent_bytes,
-    place_more,
-    with_journals,
-)
-from vastskyd.manager.state.pools import (
-    check_pool_created,
-    check_pool_size,
-    is_growing,
-    is_thin,
-    metadata_for,
-    metadata_left_bytes,
-)
+from vastskyd.manager.state.new_segments import check_thin_size, place_for
+from vastskyd.manager.state.pools import check_pool_created, check_pool_size, is_growing, is_thin
 from vastskyd.manager.state.shares import is_share
 from vastskyd.model.api.requests import GrowVolume, RenameVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -32,51 +22,57 @@ from vastskyd.model.units import align_up, format_unrounded
 
 
 def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
-    """Places the new segments and returns the job that ends when the volume's device has the new
-    size (manager/rules/growth.py).
+    """Starts or queues the growth, and returns the job that ends when the volume's device has the
+    new size (manager/rules/growth.py). A repeated request returns that job, or a completed one.
     """
     volume = context.records.volume(request.volume)
-    _check(context, volume, request.size_bytes)
-    size_bytes = align_up(request.size_bytes)
-    if is_thin(volume):
-        check_thin_size(size_bytes, placement_policy(context, volume.copies, volume.layout))
-        to_bytes = size_bytes if volume.growing else 0  # these segments only extend its pool
-        context.records.put(
-            msgspec.structs.replace(volume, size_bytes=size_bytes, growing_to_bytes=to_bytes)
-        )
-        message = f"volume {volume.name} has {format_unrounded(size_bytes)} now"
-        context.event(Severity.INFO, "volume-grown", volume.id, message)
-        return context.start_job(JobKind.GROW, volume.id, volume.name)
-    more_bytes = size_bytes - volume.size_bytes
-    metadata_bytes = 0
-    if volume.pool is not None:
-        wanted_bytes = metadata_for(more_bytes, volume.pool.block_bytes)
-        metadata_bytes = min(wanted_bytes, metadata_left_bytes(volume.all_segments()))
-    volume, segments = place_more(context, volume, more_bytes + metadata_bytes, metadata_bytes)
-    growing = (*volume.growing, *segments)
-    context.records.put(
-        msgspec.structs.replace(volume, growing=growing, growing_to_bytes=size_bytes)
-    )
-    total_bytes = extent_bytes(context, with_journals(volume, growing))
+    size_bytes = rounded_size(request.size_bytes, for_guest=volume.for_guest)
+    coming_bytes = volume.queued_bytes or volume.growing_to_bytes or volume.size_bytes
+    if volume.state is VolumeState.AVAILABLE and coming_bytes in (size_bytes, request.size_bytes):
+        return _repeated(context, volume)
+    _check(context, volume, size_bytes)
+    total_bytes = 0
+    if source_of(context, volume) is None:
+        total_bytes = begin_growth(context, volume, size_bytes)
+    else:
+        _queue(context, volume, size_bytes)
     return context.start_job(JobKind.GROW, volume.id, volume.name, total_bytes=total_bytes)
+
+
+def _repeated(context: PlanningContext, volume: Volume) -> Job:
+    for job in context.running_jobs(JobKind.GROW, subject=volume.id):
+        return job
+    job = context.start_job(JobKind.GROW, volume.id, volume.name)
+    context.end_job(job, f"volume {volume.name} has {format_unrounded(volume.size_bytes)} already")
+    return context.records.jobs[job.id]
+
+
+def _queue(context: PlanningContext, clone: Volume, size_bytes: int) -> None:
+    """A clone's size determines where its contents are in its source's pool, so it must wait."""
+    if older_managers(context):
+        check_copied(context, clone, "grow")
+    if not is_thin(clone) and (more_bytes := align_up(size_bytes) - align_up(clone.size_bytes)):
+        place_for(context, clone, more_bytes)
+    context.records.put(msgspec.structs.replace(clone, queued_bytes=size_bytes))
 
 
 def _check(context: PlanningContext, volume: Volume, size_bytes: int) -> None:
     check_pool_created(volume)
-    if volume.state is not VolumeState.AVAILABLE or is_growing(volume):
-        doing = "growing already" if volume.growing else "still being created"
+    is_new = volume.state is not VolumeState.AVAILABLE
+    if is_new or is_growing(volume) or volume.queued_bytes:
         raise ConflictError(
-            f"volume {volume.name} is {doing}",
+            f"volume {volume.name} is {'still being created' if is_new else 'growing already'}",
             hint="wait for its job, which `vastskyctl job list --running` shows",
         )
-    if align_up(size_bytes) <= volume.size_bytes:
+    if size_bytes < volume.size_bytes:
         raise ConflictError(
             f"volume {volume.name} has {format_unrounded(volume.size_bytes)}, and cannot shrink",
             hint="specify a larger size, or +SIZE to add to the current one",
         )
     check_pool_size(volume, size_bytes)
-    check_copied(context, volume, "grow")
     check_head_release(context, volume, "let it grow")
+    if is_thin(volume):
+        check_thin_size(size_bytes, placement_policy(context, volume.copies, volume.layout))
 
 
 def check_head_release(context: PlanningContext, volume: Volume, what: str) -> None:

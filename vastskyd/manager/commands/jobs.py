@@ -1,5 +1,7 @@
 """Cancels jobs. The rules for deleting, detaching and so on undo their work."""
 
+import msgspec
+
 from vastskyd.manager.commands.maintenance import resume_node
 from vastskyd.manager.commands.store_guards import belongs_to
 from vastskyd.manager.commands.stores import stop_drain
@@ -88,6 +90,9 @@ def _cancel_create(context: PlanningContext, volume: Volume) -> None:
 
 
 def _cancel_growth(context: PlanningContext, volume: Volume, job: Job) -> None:
+    if volume.queued_bytes:
+        context.records.put(msgspec.structs.replace(volume, queued_bytes=0))
+        return
     if not is_growing(volume):
         raise ConflictError(f"job {job.id} cannot be cancelled now: the volume has grown already")
     give_up_growth(context, volume)

@@ -11,6 +11,7 @@ from vastskyd.manager.commands.copies import (
     check_raid456,
     older_release,
 )
+from vastskyd.manager.commands.guest_disks import check_managers
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.snapshots import (
@@ -22,8 +23,10 @@ from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
 from vastskyd.manager.rules.detached_repair import attach_for_use
 from vastskyd.manager.rules.pools import new_pool
 from vastskyd.manager.rules.scrub import begin_scrub
+from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.geometry import wanted_geometry
+from vastskyd.manager.state.guest_disks import check_guest_size, rounded_size
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.new_segments import new_segments, place_new, place_widest
@@ -39,6 +42,7 @@ from vastskyd.model.api.requests import (
     SetStandby,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -57,7 +61,7 @@ from vastskyd.model.errors import (
     UnreachableError,
 )
 from vastskyd.model.ids import NodeId, volume_name
-from vastskyd.model.units import align_up
+from vastskyd.model.units import SECTOR_BYTES
 
 
 def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
@@ -68,9 +72,12 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
             f"there is a volume {name} already",
             hint=f"choose another name; `vastskyctl volume show {name}` shows the existing volume",
         )
+    if request.for_guest:
+        check_guest_size(request.size_bytes)
+    labels = changed_labels((), request.labels)
     copies, layout = wanted_geometry(
         context,
-        request.size_bytes,
+        max(request.size_bytes, VOLUME_MIN_BYTES) if request.for_guest else request.size_bytes,
         request.copies,
         request.layout,
         request.legs,
@@ -84,13 +91,15 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
     if request.thin:
         check_pools(context, "a thin volume")
     policy = placement_policy(context, copies, layout)
+    if request.for_guest:
+        policy = msgspec.structs.replace(policy, sector_bytes=SECTOR_BYTES)
     place = place_widest if request.auto_legs else place_new
     pool = new_pool(context, request.size_bytes, request.standby) if request.thin else None
     placed, metadata_bytes = place(context, request.size_bytes, policy, pool)
     volume = Volume(
         id=new_volume_id(context),
         name=name,
-        size_bytes=align_up(request.size_bytes),
+        size_bytes=rounded_size(request.size_bytes, for_guest=request.for_guest),
         copies=len(placed[0].extents),
         layout=layout,
         state=VolumeState.CREATING,
@@ -100,11 +109,14 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         sector_bytes=common_sector_bytes(context, placed),
         transport=transport,
         pool=pool,
+        labels=labels,
+        for_guest=request.for_guest,
         auto_legs=request.auto_legs,
         cache=request.cache or context.records.the_cluster().cache,
     )
     if request.cache is not None:  # the default falls back to write-through instead
         check_cache(context, volume)
+    check_managers(context, volume)
     volume, segments = new_segments(context, volume, placed, metadata_bytes)
     context.records.put(msgspec.structs.replace(volume, segments=segments))
     total_bytes = sum(extent.length_bytes for each in placed for extent in each.all_extents())
@@ -231,6 +243,8 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
         check_raid456(context, head.id)
     if status.report is not None and not status.knows_pool_of(volume):
         raise older_release([head.id], f"the thin pool of volume {volume.name}")
+    if status.report is not None and volume.needs_guest_support() and not status.knows_guest_disks:
+        raise older_release([head.id], "a guest disk")
     if status.report is not None and volume.cached and not status.knows_write_back:
         raise older_release([head.id], "write-back")
     if status.report is not None and not status.knows_layouts_of(volume):

@@ -56,7 +56,7 @@ from vastskyd.model.state.desired_state import (
     VolumeSpec,
 )
 from vastskyd.model.state.reported_state import CandidateStatus, ExtentCondition
-from vastskyd.model.units import SECTOR_BYTES
+from vastskyd.model.units import SECTOR_BYTES, align_up
 
 # The ports of the kernel's targets. NBD servers have a port for each head.
 _PORTS = {Transport.ISCSI: ISCSI_PORT, Transport.NVME: NVME_PORT}
@@ -301,6 +301,7 @@ def volume_spec(
         exposed=not attachment.mending,
         serving=_serving(context, head, volume),
         pool=_pool_spec(context, volume),
+        for_guest=volume.for_guest,
         objects=None if attachment.mending else object_service(context.records, volume),
     )
 
@@ -351,7 +352,7 @@ def _clone_source_spec(
     thin = next((each for each in thin_clones if each.device == source.device), None)
     return CloneSourceSpec(
         device=source.device,
-        size_bytes=0 if clone is None else clone.size_bytes,
+        size_bytes=0 if clone is None else align_up(clone.size_bytes),
         metadata_bytes=0 if thin is None else thin.metadata_bytes,
         data_bytes=0 if thin is None else thin.data_bytes,
         extents=tuple(

@@ -225,6 +225,8 @@ def _create(context: PlanningContext, job: Job, volume: Volume) -> Progress:
 
 
 def _grow(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    if volume.queued_bytes and (source := source_of(context, volume)) is not None:
+        return 0, f"waiting until volume {volume.name} has been copied from {source.name}"
     if not is_growing(volume):
         return job.total_bytes, _waiting_for_head(context, volume, "extend the device")
     done_bytes, message = _preparation(context, _new_extents(volume, volume.growing))

@@ -30,6 +30,7 @@ from vastskyd.model.api.views import (
     VolumeList,
     VolumeView,
 )
+from vastskyd.model.cluster.labels import check_labels, has_labels
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import AttachmentState, Leg, Segment, Volume, VolumeState
 from vastskyd.model.device_names import volume_device
@@ -66,6 +67,8 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
         raise InvalidError("no volume is both attached and detached", hint="ask for one of them")
     if request.head:
         context.records.node(request.head)
+    check_labels(request.labels)
+    labels, volumes = set(request.labels), context.records.volumes
     part = request.match.casefold()
     unwell = _unwell(context) if request.unwell else None
     backed_up = {v.id for v in volumes_with_plans(context)} if request.with_backups else None
@@ -78,6 +81,7 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
             and (backed_up is None or volume in backed_up)
             and (unwell is None or volume in unwell)
             and (not by_attachment or (volume in attached) != request.detached)
+            and (not labels or has_labels(volumes[volume].labels, labels))
         )
 
     return is_wanted
@@ -235,6 +239,8 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         cache_note=cache_note(context, volume, statuses),
         initiators=() if volume.serving is None else volume.serving.initiators,
         thin=is_thin(volume),
+        labels=volume.labels,
+        for_guest=volume.for_guest,
         snapshots=() if brief else _snapshot_views(volume),
         space_bytes=0 if pool is None else pool.size_bytes,
         space_used_bytes=0 if pool is None else pool.used_bytes,

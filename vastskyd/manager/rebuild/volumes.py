@@ -68,6 +68,7 @@ from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInvent
 from vastskyd.model.revisions import epoch_after_rebuild, revision_after_rebuild
 from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.state.desired_state import LegLocation
+from vastskyd.model.units import align_up
 
 _EXPORT_KEY_DIGITS = 32
 _SHORT_ID = 8
@@ -556,7 +557,7 @@ def _reported(
 def _with_lengths(segments: tuple[Segment, ...], size_bytes: int) -> tuple[Segment, ...]:
     """Divides the rest of the volume's size among the segments that were not found."""
     blank = [segment.index for segment in segments if not segment.legs]
-    left_bytes = size_bytes - sum(segment.length_bytes for segment in segments)
+    left_bytes = align_up(size_bytes) - sum(segment.length_bytes for segment in segments)
     return tuple(
         msgspec.structs.replace(segment, length_bytes=max(0, left_bytes) // len(blank))
         if segment.index in blank

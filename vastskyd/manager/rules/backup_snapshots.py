@@ -53,6 +53,7 @@ def start_backup(
             copies=volume.copies,
             layout=volume.layout.value,
             thin=is_thin(volume),
+            for_guest=volume.for_guest,
         ),
         device=pool.last,
         label=datetime.fromtimestamp(context.wall_s, UTC).strftime("%Y%m%d-%H%M%S"),

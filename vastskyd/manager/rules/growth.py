@@ -12,16 +12,25 @@ import msgspec
 
 from vastskyd.manager.rules.pools import with_extension
 from vastskyd.manager.rules.redundancy import is_gone
-from vastskyd.manager.state.absences import is_down
-from vastskyd.manager.state.clones import has_clones
+from vastskyd.manager.state.absences import awaits_storage_host, is_down
+from vastskyd.manager.state.clones import has_clones, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import volume_status
-from vastskyd.manager.state.new_segments import release_legs, with_journals
+from vastskyd.manager.state.new_segments import (
+    extent_bytes,
+    place_more,
+    release_legs,
+    with_journals,
+)
 from vastskyd.manager.state.pool_growth import first_extension, usable_copies
 from vastskyd.manager.state.pools import (
+    check_pool_created,
     has_metadata,
     is_being_mapped,
     is_growing,
+    is_thin,
+    metadata_for,
+    metadata_left_bytes,
     missing_space,
     pool_report,
 )
@@ -46,12 +55,57 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.units import format_unrounded
+from vastskyd.model.units import align_up, format_unrounded
 
 _MAY_RETURN = SERVING | {DiskState.MISSING}
 
 
+def begin_growth(context: PlanningContext, volume: Volume, size_bytes: int) -> int:
+    """Places the new segments, if the volume needs any, and returns the disk space that is being
+    prepared. Raises NoSpaceError or ConflictError if they do not fit."""
+    more_bytes = align_up(size_bytes) - align_up(volume.size_bytes)
+    if is_thin(volume) or not more_bytes:
+        to_bytes = size_bytes if volume.growing else 0  # these segments only extend its pool
+        context.records.put(
+            msgspec.structs.replace(volume, size_bytes=size_bytes, growing_to_bytes=to_bytes)
+        )
+        message = f"volume {volume.name} has {format_unrounded(size_bytes)} now"
+        context.event(Severity.INFO, "volume-grown", volume.id, message)
+        return 0
+    metadata_bytes = 0
+    if volume.pool is not None:
+        wanted_bytes = metadata_for(more_bytes, volume.pool.block_bytes)
+        metadata_bytes = min(wanted_bytes, metadata_left_bytes(volume.all_segments()))
+    volume, segments = place_more(context, volume, more_bytes + metadata_bytes, metadata_bytes)
+    growing = (*volume.growing, *segments)
+    context.records.put(
+        msgspec.structs.replace(volume, growing=growing, growing_to_bytes=size_bytes)
+    )
+    return extent_bytes(context, with_journals(volume, growing))
+
+
+def _begin_queued(context: PlanningContext, clone: Volume) -> None:
+    size_bytes, clone = clone.queued_bytes, msgspec.structs.replace(clone, queued_bytes=0)
+    try:
+        check_pool_created(clone)
+        total_bytes = begin_growth(context, clone, size_bytes)
+    except (NoSpaceError, ConflictError) as error:
+        if awaits_storage_host(context):
+            return
+        context.records.put(clone)
+        message = f"volume {clone.name} could not be extended: {error.message}"
+        for job in context.running_jobs(JobKind.GROW, subject=clone.id):
+            context.fail_job(job, type(error)(message, hint=error.hint))
+        context.event(Severity.WARNING, "growth-failed", clone.id, message)
+        return
+    for job in context.running_jobs(JobKind.GROW, subject=clone.id):
+        context.records.put(msgspec.structs.replace(job, total_bytes=total_bytes))
+
+
 def grow_volumes(context: PlanningContext) -> None:
+    for volume in context.volumes():
+        if volume.queued_bytes and source_of(context, volume) is None:
+            _begin_queued(context, volume)
     for volume in context.volumes():
         if volume.growing and _move_lost_legs(context, volume):
             _finish_if_ready(context, context.records.volumes[volume.id])
@@ -61,7 +115,7 @@ def grow_volumes(context: PlanningContext) -> None:
         grown = context.records.volumes.get(VolumeId(job.subject))
         if grown is None:
             context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
-        elif not is_growing(grown) and _has_new_size(context, grown):
+        elif not (is_growing(grown) or grown.queued_bytes) and _has_new_size(context, grown):
             message = f"volume {grown.name} has {format_unrounded(grown.size_bytes)} now"
             context.end_job(job, message)
 

@@ -11,15 +11,18 @@ from vastskyd.manager.rules.copy_changes import described
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.pools import new_pool
 from vastskyd.manager.state.backups import tasks_of, usable_heads
-from vastskyd.manager.state.capacity import wanted_copies
+from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.geometry import count_domains, substitutes
+from vastskyd.manager.state.guest_disks import rounded_size
 from vastskyd.manager.state.new_segments import new_segments, place_widest
+from vastskyd.manager.state.placement import PlacementPolicy
 from vastskyd.manager.state.pools import older_hosts
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
     HEAD_HAS_VOLUME,
@@ -31,7 +34,7 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.errors import ConflictError, ExistsError, FailedError, NoSpaceError
 from vastskyd.model.state.backup_state import FoundBackup
-from vastskyd.model.units import align_up
+from vastskyd.model.units import SECTOR_BYTES
 
 _DETACH_TIMEOUT_S = 60.0
 
@@ -49,6 +52,8 @@ def create_restored_volume(
     thin = original.thin and not older_hosts(context)
     pool = new_pool(context, original.size_bytes, ()) if thin else None
     policy = placement_policy(context, copies, layout)
+    if original.for_guest:
+        policy = _for_guest(context, original.size_bytes, policy, pool)
     try:
         placed, metadata_bytes = place_widest(context, original.size_bytes, policy, pool)
     except NoSpaceError as error:
@@ -57,10 +62,11 @@ def create_restored_volume(
         if policy.parity_legs:  # the error's own hint names options that a restore lacks
             hint = "enrol disks or delete volumes; or restore it as a mirror: --copies"
         raise NoSpaceError(error.message, hint=hint) from error
+    is_exact = original.for_guest and common_sector_bytes(context, placed) <= SECTOR_BYTES
     volume = Volume(
         id=task.volume,
         name=name,
-        size_bytes=align_up(original.size_bytes),
+        size_bytes=rounded_size(original.size_bytes, for_guest=is_exact),
         copies=len(placed[0].extents),
         layout=layout,
         state=VolumeState.CREATING,
@@ -69,6 +75,7 @@ def create_restored_volume(
         sector_bytes=common_sector_bytes(context, placed),
         transport=context.records.the_cluster().transport,
         pool=pool,
+        for_guest=original.for_guest,
         cache=context.records.the_cluster().cache,
         restoring=True,
     )
@@ -81,6 +88,19 @@ def create_restored_volume(
         volume=msgspec.structs.replace(original, id=volume.id, name=name),
     )
     context.records.put(msgspec.structs.replace(task, work=work, head=None, run=None, runs=0))
+
+
+def _for_guest(
+    context: PlanningContext, size_bytes: int, policy: PlacementPolicy, pool: Pool | None
+) -> PlacementPolicy:
+    """Returns the policy for 512-byte sectors if the volume fits there. Otherwise it is still
+    restored, and its job's message has a warning."""
+    narrow = msgspec.structs.replace(policy, sector_bytes=SECTOR_BYTES)
+    try:
+        place_widest(context, size_bytes, narrow, pool)
+    except NoSpaceError:
+        return policy
+    return narrow
 
 
 def _geometry(
@@ -105,7 +125,8 @@ def _geometry(
         if instead is layout:
             return copies, layout
     wanted = layout if LAYOUTS[layout].mirrored and is_known else DEFAULT_LAYOUT
-    return wanted_copies(original.size_bytes, copies or original.copies or 2, wanted)
+    size_bytes = max(original.size_bytes, VOLUME_MIN_BYTES)
+    return wanted_copies(size_bytes, copies or original.copies or 2, wanted)
 
 
 def finish_restores(context: PlanningContext) -> None:

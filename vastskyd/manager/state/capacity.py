@@ -164,7 +164,7 @@ def check_size(size_bytes: int) -> None:
     if size_bytes < VOLUME_MIN_BYTES:
         raise InvalidError(
             f"{format_size(size_bytes)} is too small for a volume",
-            hint=f"ask for {format_size(VOLUME_MIN_BYTES)} or more",
+            hint=f"ask for {format_size(VOLUME_MIN_BYTES)} or more; a guest disk may be smaller",
         )
 
 

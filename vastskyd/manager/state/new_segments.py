@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from itertools import chain
 
 import msgspec
@@ -171,7 +172,7 @@ def place_new(
     zeroed = not pool.unzeroed or bool(policy.parity_legs)
     space, spaces = (
         thin_space(thin_data_bytes(size_bytes, zeroed=zeroed), pool),
-        [*context.free_spaces()],
+        _with_sectors(policy, context.free_spaces()),
     )
     while space.data_bytes > STEP_MIN_BYTES and not find_places(space.total_bytes, spaces, policy):
         space = thin_space(max(STEP_MIN_BYTES, align_down(space.data_bytes // 2)), pool)
@@ -208,8 +209,23 @@ def check_thin_size(size_bytes: int, policy: PlacementPolicy) -> None:
 
 
 def _place_anywhere(context: PlanningContext, size_bytes: int, policy: PlacementPolicy) -> Placed:
-    placed = place_on_emptiest(size_bytes, context.emptiest_spaces, policy)
-    return placed or _place(context, size_bytes, policy, list)
+    if not policy.sector_bytes:
+        placed = place_on_emptiest(size_bytes, context.emptiest_spaces, policy)
+        return placed or _place(context, size_bytes, policy, list)
+    choose = partial(_with_sectors, policy)
+    placed = place_on_emptiest(size_bytes, lambda n: choose(context.emptiest_spaces(n)), policy)
+    try:
+        return placed or _place(context, size_bytes, policy, choose)
+    except NoSpaceError as error:
+        if len(choose(context.free_spaces())) == len(context.free_spaces()):
+            raise
+        only = f"a guest disk can use only disks with sectors of {policy.sector_bytes} bytes"
+        hint = "enrol such disks, or create the volume without --for-guest"
+        raise NoSpaceError(f"{only}: {error.message}", hint=hint) from error
+
+
+def _with_sectors(policy: PlacementPolicy, spaces: Iterable[FreeSpace]) -> list[FreeSpace]:
+    return [each for each in spaces if policy.sector_bytes in (0, each.location.sector_bytes)]
 
 
 def _place(

@@ -137,6 +137,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
             return False
         if volume.pool is not None and volume.pool.thin_clones and not self.knows_thin_clones:
             return False
+        if volume.needs_guest_support() and not self.knows_guest_disks:
+            return False
         if volume.cached and not self.knows_write_back:
             return False
         return self.knows(volume.layout) and (not changing or self.knows(Layout.MIRROR))
@@ -165,6 +167,10 @@ class NodeStatus(msgspec.Struct, frozen=True):
     @property
     def knows_unzeroed_pools(self) -> bool:
         return self.report is not None and self.report.unzeroed_pools
+
+    @property
+    def knows_guest_disks(self) -> bool:
+        return self.report is not None and self.report.guest_disks
 
     def knows_pool_of(self, volume: Volume) -> bool:
         if volume.pool is None:

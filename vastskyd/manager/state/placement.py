@@ -163,6 +163,8 @@ class PlacementPolicy(msgspec.Struct, frozen=True):
     """Returns how many segments each other disk has in common with this one. Disks with few are
     preferred, so that a lost disk can be copied from many others at once."""
     parity_legs: int = 0
+    sector_bytes: int = 0
+    """The sector size that a new volume needs; 0 for any."""
 
     @property
     def data_legs(self) -> int:

@@ -135,6 +135,7 @@ class BackedUpVolume(SparseRecord):
     copies: int = 0
     layout: str = ""
     thin: bool = False
+    for_guest: bool = False
 
 
 class UnreadableVolume(Record):

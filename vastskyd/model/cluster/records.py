@@ -18,6 +18,7 @@ from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, Record, SparseRecord
+from vastskyd.model.units import GRAIN_BYTES
 
 
 class Role(StrEnum):
@@ -500,6 +501,9 @@ class Volume(SparseRecord):
         "backup_source": 2,
         "restoring": 2,
         "store": 2,
+        "labels": 2,
+        "for_guest": 2,
+        "queued_bytes": 2,
         "journals": 2,
         "last_journal": 2,
         "auto_legs": 2,
@@ -550,6 +554,11 @@ class Volume(SparseRecord):
     """A restore has created the volume and has not completed."""
     store: StoreSettings | None = None
     """Set for the index volume of an object store."""
+    labels: tuple[str, ...] = ()
+    for_guest: bool = False
+    """Its contents are hidden from its head's udev, and its size is not rounded to a MiB."""
+    queued_bytes: int = 0
+    """The size to which a clone grows once it has been copied; 0 if none was requested."""
     journals: tuple[Segment, ...] = ()
     """The journals of its parity arrays, including those of new segments and layout changes. Each
     has its own `layout` (raid1) and `copies`."""
@@ -583,6 +592,10 @@ class Volume(SparseRecord):
         if is_journal(index):
             return next(each for each in self.journals if each.index == index)
         return self.segments[index]
+
+    def needs_guest_support(self) -> bool:
+        """Returns whether a head of release 0.3.0 would mishandle the volume."""
+        return self.for_guest or self.size_bytes % GRAIN_BYTES != 0
 
     def copies_of(self, segment: Segment) -> int:
         """Returns how many legs the segment should have."""

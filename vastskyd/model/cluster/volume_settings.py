@@ -20,6 +20,8 @@ class VolumeSettings(SparseRecord):
     serving: Serving | None = None
     schedule: SnapshotSchedule | None = None
     store: StoreSettings | None = None
+    labels: tuple[str, ...] = ()
+    for_guest: bool = False
     auto_legs: bool = False
     cache: CacheMode = CacheMode.WRITE_THROUGH
     cached: bool = False
@@ -31,13 +33,16 @@ _NONE: Final = VolumeSettings()
 def settings_of(volume: Volume) -> VolumeSettings:
     schedule = volume.schedule
     has_cache = volume.cached or volume.cache is not _NONE.cache
-    if not (volume.standby or volume.serving or schedule or volume.auto_legs or has_cache):
+    is_plain = not (volume.standby or volume.serving or schedule or volume.auto_legs or has_cache)
+    if is_plain and not (volume.labels or volume.for_guest):
         return _NONE
     return VolumeSettings(
         standby=volume.standby,
         serving=volume.serving,
         schedule=schedule and msgspec.structs.replace(schedule, failure=""),
         store=volume.store,
+        labels=volume.labels,
+        for_guest=volume.for_guest,
         auto_legs=volume.auto_legs,
         cache=volume.cache,
         cached=volume.cached,

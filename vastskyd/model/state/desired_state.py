@@ -367,7 +367,13 @@ class PoolSpec(SparseRecord):
 class VolumeSpec(SparseRecord):
     """The desired state of a volume on the head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"serving": 1, "pool": 1, "objects": 2, "journals": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "serving": 1,
+        "pool": 1,
+        "for_guest": 2,
+        "objects": 2,
+        "journals": 2,
+    }
 
     id: VolumeId
     name: str
@@ -383,6 +389,8 @@ class VolumeSpec(SparseRecord):
     """If false, assemble its segments but create no device for the volume."""
     serving: Serving | None = None
     pool: PoolSpec | None = None
+    for_guest: bool = False
+    """Keep udev from probing the volume's device."""
     objects: ObjectService | None = None
     journals: tuple[SegmentSpec, ...] = ()
     """The journals of its parity arrays. They are not mapped into the volume."""

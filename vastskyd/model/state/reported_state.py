@@ -334,6 +334,7 @@ class NodeReportedState(SparseRecord):
         "can_manage": 1,
         "thin_clones": 2,
         "unzeroed_pools": 2,
+        "guest_disks": 2,
         "mounts": 2,
         "backups": 2,
         "knows_backups": 2,
@@ -367,6 +368,8 @@ class NodeReportedState(SparseRecord):
     """Whether the node supports thin clones of thin volumes."""
     unzeroed_pools: bool = False
     """Whether the node supports `Pool.unzeroed`, in all roles."""
+    guest_disks: bool = False
+    """Whether the node supports guest disks, and as a manager labels and queued growth."""
     mounts: bool = False
     """Whether the node's release supports volumes that are served as mounts."""
     can_manage: bool | None = None

@@ -8,9 +8,9 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from vastskyd.model.device_names import UUID_PREFIX, LegName, name_when_abandoned
+from vastskyd.model.device_names import UUID_PREFIX, LegName, VolumeDeviceName, name_when_abandoned
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
-from vastskyd.model.units import GRAIN_BYTES
+from vastskyd.model.units import GRAIN_BYTES, align_up
 from vastskyd.ports.devicemapper import DmDevice, LinearTarget, MultipathStatus, PathCondition
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import (
@@ -191,7 +191,7 @@ class DmBlock(Block):
         return answer
 
     async def _submit(self, bio: Bio) -> object:
-        if not 0 <= bio.grain < self.size_bytes // (1 << 20):
+        if not 0 <= bio.grain * GRAIN_BYTES < self.size_bytes:
             raise IoError(f"{self.dm_name}: beyond its end, grain {bio.grain}")
         while True:
             table = self.table
@@ -322,7 +322,10 @@ class FakeDm:
         ranges = []
         for target in targets:
             below = self._kernel.find(target.device)
-            first, count = grains(target.offset_bytes), grains(target.length_bytes)
+            first, length_bytes = grains(target.offset_bytes), target.length_bytes
+            if target is targets[-1] and VolumeDeviceName.parse(uuid) is not None:
+                length_bytes = align_up(length_bytes)  # a guest disk may end within a grain
+            count = grains(length_bytes)
             if target.offset_bytes + target.length_bytes > below.size_bytes:
                 raise DeviceError(f"{name}: {target.device} is too small for its table")
             ranges.append((below, first, count))
@@ -331,7 +334,7 @@ class FakeDm:
         size_bytes = sum(target.length_bytes for target in targets)
         if block is None:
             self._ensure(name, uuid, table, size_bytes)
-        elif block.table != table:
+        elif block.table != table or block.size_bytes != size_bytes:
             what, key = f"set up {name}", f"dm:{name}"
             swap = self._swap(block, table, size_bytes)
             await self._kernel.call(what, swap, CALL_TIMEOUT_S, exclusive_key=key)

@@ -10,7 +10,14 @@ from vastskyd.cli.commands.volume.local_attach import this_head
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import job_error, report_end, start_job, wait_visibly
-from vastskyd.cli.options import RequestOptions, change_options, json_option, not_empty, option
+from vastskyd.cli.options import (
+    RequestOptions,
+    change_options,
+    json_option,
+    not_empty,
+    option,
+    size_bytes,
+)
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -25,11 +32,23 @@ _HERE = "."
 OBSTACLE_S = 60.0  # long enough for a failover of the source
 
 
+def _size(ctx: click.Context, param: click.Parameter, value: str | None) -> int:
+    if value is None:
+        return 0
+    if not (found := size_bytes(ctx, param, (value,))):
+        raise click.BadParameter("it must not be 0", ctx, param)
+    return found
+
+
 @click.command()
 @any_name_argument
 @click.argument("new", callback=not_empty)
 @option("--copies", field=requests.CloneVolume.copies, type=click.IntRange(1, COPIES_MAX),
         metavar="N", default_text="same as the source")  # fmt: skip
+@option("--size", field=requests.CloneVolume.size_bytes, metavar="SIZE", callback=_size,
+        default_text="same as the source")  # fmt: skip
+@option("--for-guest", field=requests.CloneVolume.for_guest, is_flag=True)
+@option("--label", "labels", field=requests.CloneVolume.labels, multiple=True, metavar="LABEL")
 @option("--attach", metavar="[HEAD]", is_flag=False, flag_value=_HERE, callback=not_empty,
         shell_complete=head_names, help="Attach the clone to HEAD, or to this host.")  # fmt: skip
 @option("--wait", is_flag=True, help="Wait until the background copy has finished.")
@@ -41,6 +60,9 @@ def clone(
     name: str,
     new: str,
     copies: int | None,
+    size: int,
+    for_guest: bool,
+    labels: tuple[str, ...],
     attach: str | None,
     wait: bool,
     no_wait: bool,
@@ -56,6 +78,7 @@ def clone(
     \b
     Examples:
       vastskyctl volume clone golden vm17 --attach head3
+      vastskyctl volume clone golden vm18 --size 40G
       vastskyctl volume clone data@monday test
 
     With --json: Job; JobList with --attach.
@@ -69,7 +92,15 @@ def clone(
     if no_wait and (wait or attach):
         raise click.UsageError("--no-wait cannot be combined with --wait or --attach")
     volume, snapshot = split_name(name)
-    request = requests.CloneVolume(volume=volume, name=new, snapshot=snapshot, copies=copies or 0)
+    request = requests.CloneVolume(
+        volume=volume,
+        name=new,
+        snapshot=snapshot,
+        copies=copies or 0,
+        size_bytes=size,
+        for_guest=for_guest,
+        labels=labels,
+    )
     with connect() as client:
         if options.dry_run or no_wait:
             start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)

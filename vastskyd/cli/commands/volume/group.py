@@ -103,6 +103,7 @@ volume.commands = LazyCommands(
         is_flag=True)  # fmt: skip
 @option("--attached", field=requests.ListVolumes.attached, is_flag=True)
 @option("--detached", field=requests.ListVolumes.detached, is_flag=True)
+@option("--label", "labels", field=requests.ListVolumes.labels, multiple=True, metavar="LABEL")
 @watch_option
 @json_option
 def list_(
@@ -111,6 +112,7 @@ def list_(
     unwell: bool,
     attached: bool,
     detached: bool,
+    labels: tuple[str, ...],
     watch: bool,
     as_json: bool,
 ) -> None:
@@ -120,6 +122,7 @@ def list_(
     Examples:
       vastskyctl volume list
       vastskyctl volume list --unhealthy --match web
+      vastskyctl volume list --label owner=web
 
     With --json: VolumeList.
     \f
@@ -130,7 +133,7 @@ def list_(
     space on the disks. MAY FAIL is how many more storage hosts may fail without loss of data.
     """
     request = requests.ListVolumes(
-        match=match, head=head, unwell=unwell, attached=attached, detached=detached
+        match=match, head=head, unwell=unwell, attached=attached, detached=detached, labels=labels
     )
     with connect() as client:
         print_answer(
@@ -210,6 +213,8 @@ class WithSize(click.Command):
 @option("--cache", field=requests.CreateVolume.cache, type=choice(CacheMode),
         default_text="the cluster's")  # fmt: skip
 @option("--thin", field=requests.CreateVolume.thin, is_flag=True)
+@option("--for-guest", field=requests.CreateVolume.for_guest, is_flag=True)
+@option("--label", "labels", field=requests.CreateVolume.labels, multiple=True, metavar="LABEL")
 @option("--attach", is_flag=True, help="Attach the new volume to this host.")
 @change_options
 @no_wait_option
@@ -222,6 +227,8 @@ def create(
     transport: str | None,
     cache: str | None,
     thin: bool,
+    for_guest: bool,
+    labels: tuple[str, ...],
     attach: bool,
     options: RequestOptions,
     no_wait: bool,
@@ -238,6 +245,7 @@ def create(
       vastskyctl volume create archive 3T --layout raid5 --legs 4
       vastskyctl volume create mail 50G --standby head1 --standby head2
       vastskyctl volume create scratch 1T --thin
+      vastskyctl volume create vm17 40G --for-guest --label owner=web
 
     With --json: Job; JobList with --attach.
     \f
@@ -259,6 +267,8 @@ def create(
         transport=Transport(transport) if transport else None,
         cache=CacheMode(cache) if cache else None,
         thin=thin,
+        for_guest=for_guest,
+        labels=labels,
         **shape,
     )
     with connect() as client:

@@ -48,8 +48,9 @@ def grow(
 ) -> None:
     """Grow a volume online.
 
-    SIZE is the new size, or with + the amount to add. Volumes cannot shrink. The file system of a
-    share, or of a volume that is served with --mount, grows automatically.
+    SIZE is the new size, or with + the amount to add. Volumes cannot shrink; asking for the current
+    size succeeds. A clone grows once it has been copied. The file system of a share, or of a volume
+    that is served with --mount, grows automatically.
 
     \b
     Examples:

@@ -41,6 +41,10 @@ _KEEP = 24
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
 @option("--transport", field=requests.SetVolumeTransport.transport, type=choice(Transport))
 @option("--cache", field=requests.SetVolumeCache.cache, type=choice(CacheMode))
+@option("--label", "labels", field=requests.SetLabels.add, multiple=True, metavar="LABEL")
+@option("--remove-label", "removed", field=requests.SetLabels.remove, multiple=True,
+        metavar="LABEL")  # fmt: skip
+@option("--for-guest/--no-for-guest", field=requests.SetForGuest.for_guest, default=None)
 @option("--snapshot-every", "every_s", field=requests.SetSnapshotSchedule.every_s,
         callback=optional_duration_s, metavar="TIME")  # fmt: skip
 @option("--keep", field=requests.SetSnapshotSchedule.keep, metavar="N",
@@ -58,17 +62,20 @@ def set_(
     legs: Legs,
     transport: str | None,
     cache: str | None,
+    labels: tuple[str, ...],
+    removed: tuple[str, ...],
+    for_guest: bool | None,
     every_s: float | None,
     keep: int | None,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
 ) -> None:
-    """Change a volume's copies, layout, legs, standby heads, transport, cache or snapshot schedule.
+    """Change a volume's copies, layout, legs, standby heads, labels or other settings.
 
-    All settings can be changed online. New copies are synchronized in the background. When the
-    number of copies is reduced, copies on failing or retiring disks are removed first, then copies
-    that share a host or drive.
+    All settings except --for-guest can be changed online. New copies are synchronized in the
+    background. When the number of copies is reduced, copies on failing or retiring disks are
+    removed first, then copies that share a host or drive.
 
     \b
     Examples:
@@ -80,6 +87,7 @@ def set_(
       vastskyctl volume set data --no-standby
       vastskyctl volume set data --transport iscsi
       vastskyctl volume set data --cache write-back
+      vastskyctl volume set data --label owner=web --remove-label new
       vastskyctl volume set data --snapshot-every 1h --keep 24
 
     With --json: VolumeView; Job with --copies, --layout or --legs.
@@ -97,6 +105,10 @@ def set_(
     existing snapshots.
     """
     changes: dict[str, requests.ChangeRequest] = {}
+    if for_guest is not None:
+        changes["for-guest"] = requests.SetForGuest(volume=name, for_guest=for_guest)
+    if labels or removed:
+        changes["labels"] = requests.SetLabels(volume=name, add=labels, remove=removed)
     if standby or no_standby:
         heads = tuple(NodeId(head) for head in standby)
         changes["standby"] = requests.SetStandby(volume=name, heads=heads)
@@ -110,6 +122,7 @@ def set_(
     if (standby and no_standby) or not (changes or reshaped or scheduled):
         raise click.UsageError(
             "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
+            " --label, --remove-label, --for-guest, --no-for-guest,"
             " --snapshot-every TIME, and either --standby HEAD or --no-standby"
         )
     with connect() as client:

@@ -44,6 +44,7 @@ class ListVolumes(Paged):
         "sort": 2,
         "descending": 2,
         "with_backups": 2,
+        "labels": 2,
     }
 
     volume: str = ""
@@ -68,6 +69,8 @@ class ListVolumes(Paged):
     """Reverse the sort order."""
     with_backups: bool = False
     """List only volumes that have a backup schedule or result."""
+    labels: tuple[str, ...] = ()
+    """List only volumes with this label: `KEY=VALUE`, or `KEY` for any value. All must match."""
 
 
 class CountVolumes(UserRequest):
@@ -85,6 +88,8 @@ class CreateVolume(ChangeRequest):
     ADDED: ClassVar[Mapping[str, int]] = {
         "transport": 1,
         "thin": 1,
+        "labels": 2,
+        "for_guest": 2,
         "legs": 2,
         "auto_legs": 2,
         "cache": 2,
@@ -93,7 +98,8 @@ class CreateVolume(ChangeRequest):
     name: str
     """The volume's name. Its device will be `/dev/vastsky/NAME`."""
     size_bytes: int
-    """The size in bytes: at least 8 MiB, rounded up to a whole MiB."""
+    """The size in bytes: at least 8 MiB, rounded up to a whole MiB. With `for_guest`: at least
+    64 KiB, rounded up to 512 bytes."""
     copies: int = 2
     """The number of copies (replicas), each on a different host or disk. API: Not with parity."""
     layout: Layout = DEFAULT_LAYOUT
@@ -107,6 +113,11 @@ class CreateVolume(ChangeRequest):
     it for the cluster's default."""
     thin: bool = False
     """Use thin provisioning: allocate part of the size now, and more as data is written."""
+    labels: tuple[str, ...] = ()
+    """A label for the volume: `KEY` or `KEY=VALUE`."""
+    for_guest: bool = False
+    """Create the disk of a virtual machine: it has 512-byte sectors and exactly the requested size,
+    and its head does not activate the LVM volumes or RAID arrays on it."""
     legs: int = 0
     """With parity: the number of legs, each on a different host. API: 0 uses all hosts."""
     auto_legs: bool = False
@@ -129,7 +140,26 @@ class GrowVolume(ChangeRequest):
 
     volume: str
     size_bytes: int
-    """The new size in bytes, rounded up to a whole MiB."""
+    """The new size in bytes, rounded up to a whole MiB, or for a guest disk to 512 bytes."""
+
+
+class SetLabels(ChangeRequest):
+    """Adds, replaces and removes labels of a volume."""
+
+    volume: str
+    add: tuple[str, ...]
+    """A label to set: `KEY` or `KEY=VALUE`. It replaces a label with the same key."""
+    remove: tuple[str, ...]
+    """A label to remove if the volume has it: `KEY=VALUE`, or `KEY` for any value."""
+
+
+class SetForGuest(ChangeRequest):
+    """Sets whether a detached volume is the disk of a virtual machine."""
+
+    volume: str
+    for_guest: bool
+    """Whether the volume is the disk of a virtual machine, whose contents its head ignores. The
+    volume must be detached."""
 
 
 class SetCopies(ChangeRequest):
@@ -202,6 +232,8 @@ class DetachSnapshot(ChangeRequest):
 class CloneVolume(ChangeRequest):
     """Clones a volume or snapshot. The job completes when the clone is independent of it."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"size_bytes": 2, "labels": 2, "for_guest": 2}
+
     volume: str
     name: str
     """The clone's name. Its device will be `/dev/vastsky/NAME`."""
@@ -210,6 +242,13 @@ class CloneVolume(ChangeRequest):
     copies: int = 0
     """The clone's number of copies (replicas). With this option, the clone of a volume with parity
     is mirrored. API: 0 for the same as the source."""
+    size_bytes: int = 0
+    """The clone's size, at least that of the source. The additional space reads as zeros. API: In
+    bytes, rounded as for a new volume; 0 for the source's size."""
+    labels: tuple[str, ...] = ()
+    """A label for the clone: `KEY` or `KEY=VALUE`. It does not inherit its source's labels."""
+    for_guest: bool = False
+    """Make the clone the disk of a virtual machine, even if its source is not one."""
 
 
 class SetSnapshotSchedule(ChangeRequest):

@@ -191,6 +191,8 @@ class VolumeView(Record):
         "tolerated_failures": 2,
         "clone_pending": 2,
         "clone_obstacle": 2,
+        "labels": 2,
+        "for_guest": 2,
         "cache": 2,
         "cache_note": 2,
     }
@@ -271,6 +273,10 @@ class VolumeView(Record):
     later writes to its source."""
     clone_obstacle: str = ""
     """The fault of the source that keeps a pending clone from getting its snapshot, if any."""
+    labels: tuple[str, ...] = ()
+    """The volume's labels, each `KEY` or `KEY=VALUE`, sorted by key."""
+    for_guest: bool = False
+    """Whether the volume is the disk of a virtual machine, whose contents its head ignores."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The requested cache mode."""
     cache_note: str = ""

@@ -1,0 +1,37 @@
+"""Calculates the sizes of guest disks, and finds the hosts that do not support them.
+
+A guest disk has exactly its requested size, while its segments cover whole MiB. The rest is never
+written, so it reads as zeros when the volume grows.
+"""
+
+from collections.abc import Iterable
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.errors import InvalidError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.units import KIB, SECTOR_BYTES, align_up, format_size
+
+GUEST_DISK_MIN_BYTES = 64 * KIB
+
+
+def rounded_size(size_bytes: int, *, for_guest: bool) -> int:
+    """Returns the size of the device for a requested size."""
+    return -(-size_bytes // SECTOR_BYTES) * SECTOR_BYTES if for_guest else align_up(size_bytes)
+
+
+def check_guest_size(size_bytes: int) -> None:
+    if size_bytes < GUEST_DISK_MIN_BYTES:
+        raise InvalidError(
+            f"{format_size(size_bytes)} is too small for a guest disk",
+            hint=f"ask for {format_size(GUEST_DISK_MIN_BYTES)} or more",
+        )
+
+
+def older_managers(context: PlanningContext, nodes: Iterable[NodeId] | None = None) -> list[NodeId]:
+    """Returns the managers, or those of `nodes`, that are known to run a release which drops
+    labels, the guest setting and queued growth from a volume's record."""
+    if nodes is None:
+        cluster = context.records.the_cluster()
+        nodes = (*cluster.managers, *cluster.new_managers)
+    statuses = ((node, context.node_status[node]) for node in dict.fromkeys(nodes))
+    return [node for node, status in statuses if status.report and not status.knows_guest_disks]
