@@ -31,6 +31,11 @@ export const thinField = () => ({
     help: _("Allocates part of the size now, and more as data is written. Writes block if the disks fill up."),
 });
 
+const guestField = () => ({
+    name: "for_guest", label: _("Disk of a virtual machine"), kind: "checkbox",
+    help: _("The host ignores its contents, such as LVM volumes. It needs disks with 512-byte sectors."),
+});
+
 /** Whether the volume's host mounts it, for services or as a share. */
 export const isMounted = volume => Boolean(volume.service?.mount_point);
 
@@ -40,30 +45,32 @@ export const volumeRequest = (volume, member, signature = "", values = [], optio
 
 export function create() {
     const valid = values => NAME.test(values.name) && parseSize(values.size) > 0;
-    const request = ({ name, size, thin, ...layout }) => ({
+    const request = ({ name, size, thin, for_guest, ...layout }) => ({
         object: ROOT, member: "CreateVolume", signature: "st", values: [name, parseSize(size)],
-        options: api.compact({ ...layoutOptions(layout), thin }),
+        options: api.compact({ ...layoutOptions(layout), thin, for_guest }),
     });
     openDialog({
         title: _("Create a volume"),
         button: _("Create"),
-        values: { name: "", size: "", ...DEFAULT_LAYOUT, thin: false },
+        values: { name: "", size: "", ...DEFAULT_LAYOUT, thin: false, for_guest: false },
         fields: ({ name, size, ...layout }) => [
             { name: "name", label: _("Name"), error: nameError(name), help: _("The device will be /dev/vastsky/NAME.") },
             sizeField(size),
             ...layoutFields(layout, { isNew: true }),
             thinField(),
+            guestField(),
         ],
         valid,
         request,
         check: async values => {
-            const fits = !values.thin && parseSize(values.size) > 0 && await checkFit(values);
+            const fits = !values.thin && !values.for_guest && parseSize(values.size) > 0 && await checkFit(values);
             if (valid(values))
                 await dryRun(request(values));
             return fits;
         },
-        command: ({ name, size, thin, ...layout }) => [
+        command: ({ name, size, thin, for_guest, ...layout }) => [
             "volume", "create", name || "NAME", sizeArgument(size), ...layoutArguments(layout), ...(thin ? ["--thin"] : []),
+            ...(for_guest ? ["--for-guest"] : []),
         ],
         success: ({ name }) => format(_("Created volume $0"), name),
         goTo: ({ name }) => ["volumes", name],
@@ -218,6 +225,26 @@ export function rename(volume) {
     });
 }
 
+export function setLabels(volume) {
+    const changes = ({ text }) => {
+        const wanted = text.split(/\s+/).filter(Boolean);
+        return [wanted.filter(each => !volume.labels.includes(each)), volume.labels.filter(each => !wanted.includes(each))];
+    };
+    openDialog({
+        title: format(_("Labels of volume $0"), volume.name),
+        button: _("Save"),
+        values: { text: volume.labels.join(" ") },
+        fields: () => [{ name: "text", label: _("Labels"), help: _("KEY or KEY=VALUE, separated by spaces.") }],
+        valid: values => changes(values).some(each => each.length > 0),
+        request: values => volumeRequest(volume, "SetLabels", "asas", changes(values)),
+        command: values => {
+            const [add, remove] = changes(values);
+            return ["volume", "set", volume.name, ...repeatOption("--label", add), ...repeatOption("--remove-label", remove)];
+        },
+        success: () => format(_("Saved the labels of volume $0"), volume.name),
+    });
+}
+
 export function setRedundancy(volume) {
     const before = layoutValues(volume);
     // Empty if only the number of copies changes, which keeps the layout.
@@ -286,12 +313,15 @@ export function clone(volume, snapshot = "") {
     openDialog({
         title: format(_("Clone $0"), source),
         button: _("Clone"),
-        values: { name: "" },
+        values: { name: "", size: "" },
         intro: () => h("p", null, _("The clone is usable once its snapshot exists. Its data is copied in the background.")),
-        fields: ({ name }) => [{ name: "name", label: _("Name of the clone"), error: nameError(name) }],
-        valid: ({ name }) => NAME.test(name),
-        request: ({ name }) => volumeRequest(volume, "Clone", "s", [name], { snapshot }),
-        command: ({ name }) => ["volume", "clone", source, name || "NEW"],
+        fields: ({ name, size }) => [
+            { name: "name", label: _("Name of the clone"), error: nameError(name) },
+            { ...sizeField(size), help: _("Leave it empty for the size of the source.") },
+        ],
+        valid: ({ name, size }) => NAME.test(name) && !sizeError(size),
+        request: ({ name, size }) => volumeRequest(volume, "Clone", "s", [name], { snapshot, size_bytes: size && parseSize(size) }),
+        command: ({ name, size }) => ["volume", "clone", source, name || "NEW", ...(size ? ["--size", sizeArgument(size)] : [])],
         success: () => format(_("Cloned $0"), source),
         goTo: ({ name }) => ["volumes", name],
     });

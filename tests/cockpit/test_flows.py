@@ -196,6 +196,27 @@ def test_retire_disk(host: SimulatedHost, show: Show) -> None:
     assert disk not in host.do(lambda cluster: disks_of(cluster, "web"))
 
 
+def test_guest_disk_labels_and_larger_clone(host: SimulatedHost, show: Show) -> None:
+    page = show(host).go("volumes")
+    page.click("Create a volume")
+    page.fill("Name", "efi")
+    page.fill("Size", "528K")
+    page.click("Disk of a virtual machine", css="label")
+    page.shows("528K --for-guest")
+    page.click("Create")
+    page.shows("Volume efi", "Purpose", "528.0 KiB")
+    page.click("Labels")
+    page.fill("Labels", "vm=17 new")
+    page.shows("vastskyctl volume set efi --label vm=17 --label new")
+    page.click("Save")
+    page.shows("Saved the labels of volume efi", "new, vm=17")
+    page.click("Clone")
+    page.fill("Name of the clone", "twin")
+    page.fill("Size", "3M")
+    page.click("Clone")
+    page.shows("Volume twin", "3.0 MiB")
+
+
 def test_grow_standby_copies_rename_scrub_and_clone(host: SimulatedHost, show: Show) -> None:
     host.do(create("web", attached="host1"))
     page = show(host).go("volumes/web")
