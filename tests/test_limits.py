@@ -14,7 +14,9 @@ from vastskyd.manager.commands import dispatch, join, store_creation
 from vastskyd.manager.state import new_segments
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
+from vastskyd.manager.state.guest_disks import GUEST_DISK_MIN_BYTES
 from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
+from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.network import ADDRESSES_MAX
 from vastskyd.model.cluster.object_services import SETS_MAX
@@ -53,6 +55,8 @@ SEGMENT_MAX_BYTES = Config().placement.segment_max_bytes
 
 EXPECTED = {
     "minimum volume size": format_size(VOLUME_MIN_BYTES),
+    "minimum guest disk size": format_size(GUEST_DISK_MIN_BYTES),
+    "labels per volume": str(LABELS_MAX),
     "maximum volume size": format_size(SEGMENTS_MAX * SEGMENT_MAX_BYTES),
     "replicas per volume": str(COPIES_MAX),
     "maximum thin volume size": format_size(
@@ -129,6 +133,7 @@ def test_limits_match_the_code() -> None:
 
 def test_numbers_in_the_notes_match_the_code() -> None:
     said = rows()
+    assert f"{LABELS_LENGTH_MAX} characters" in said["labels per volume"][1]
     assert f"at most {SEGMENTS_MAX} segments" in said["maximum volume size"][1]
     assert f"may have {POOL_SEGMENTS_MAX:,} segments" in PAGE
     largest = format_size(SEGMENTS_MAX * SEGMENT_MAX_MOST_BYTES)
