@@ -55,7 +55,7 @@ AREAS = {
     "objects": Area("object store_ stores.py vastsky-gateway@ vastsky-index@", "/test_objects_"),
     "backups": Area("backup", "/test_backups_"),
     "disks": Area(
-        "vastskyd/storage/ vastskyd/udev/ rules.d/ /disk zeroing.py direct_io.py",
+        "vastskyd/storage/ vastskyd/udev/ rules.d/ guest_disks.py /disk zeroing.py direct_io.py",
         "kernel[disks] /test_matrix_disk_ /test_4kn_ /test_single_ /test_neighbours_"
         " /test_zeroing_",
     ),

@@ -116,6 +116,53 @@ def test_what_a_volume_carries_is_seen_on_it_alone(cluster: Cluster) -> None:
         head.run(f"kpartx -s -d {device}", 60)
 
 
+def test_guest_disk_is_left_alone_and_has_its_exact_size(cluster: Cluster) -> None:
+    """It holds a PV, and its clone a RAID member. Each step below sends uevents for the device."""
+    head, device = cluster[HEAD], "/dev/vastsky/vm"
+
+    def size_bytes(name: str) -> int:
+        return int(head.run(f"blockdev --getsize64 /dev/vastsky/{name}").stdout)
+
+    def is_left_alone(name: str) -> None:
+        head.run(f"udevadm trigger --settle --action=change /dev/vastsky/{name}", 60)
+        said = head.run(f"udevadm info --query=property /dev/vastsky/{name}", 60).stdout
+        assert "ID_FS_TYPE" not in said
+        holders = f"ls /sys/block/$(basename $(realpath /dev/vastsky/{name}))/holders"
+        assert head.run(holders).stdout == ""
+
+    cluster.ctl(f"volume create vm {16 * MIB + 512} --for-guest", 90)
+    cluster.ctl(f"volume attach vm {HEAD}", 90)
+    assert head.run(f"blockdev --getss {device}").stdout.strip() == "512"
+    head.run(f"vgcreate guestvg {device} && lvcreate -y -an -Zn -n lv -l 1 guestvg", 90)
+    cluster.ctl(f"volume grow vm {16 * MIB + 1024}", 90)
+    assert size_bytes("vm") == 16 * MIB + 1024
+    head.run(f"printf tail | dd of={device} bs=512 seek={16 * 2048 + 1} conv=sync,fsync", 60)
+    is_left_alone("vm")
+    cluster.ctl("snapshot create vm@one", 180)
+    cluster.ctl("volume detach vm", 90)
+    cluster.ctl(f"volume attach vm {HEAD}", 90)
+    is_left_alone("vm")
+    reject = 'devices { global_filter = [ "r|^/dev/disk/by-id/vastsky-guest-|" ] }'
+    assert "guestvg" in head.run("pvs", 60).stdout
+    assert "guestvg" not in head.run(["pvs", "--config", reject], 60).stdout
+
+    cluster.ctl(f"volume clone vm twin --size 20M --attach {HEAD}", 180)
+    assert size_bytes("twin") == 20 * MIB
+    cluster.ctl(f"volume grow twin {21 * MIB + 512}", 300)
+    head.run(f"cmp -n {16 * MIB + 1024} {device} /dev/vastsky/twin", 120)
+    head.run(f"cmp -n {5 * MIB - 512} -i {16 * MIB + 1024}:0 /dev/vastsky/twin /dev/zero", 120)
+    head.run(
+        "wipefs -qa /dev/vastsky/twin && mdadm --create /dev/md/guest --run --metadata=1.2"
+        " --level=1 --raid-devices=1 --force /dev/vastsky/twin && udevadm settle"
+        " && mdadm --stop /dev/md/guest",
+        90,
+    )
+    cluster.ctl("volume detach twin", 90)
+    cluster.ctl(f"volume attach twin {HEAD}", 90)
+    is_left_alone("twin")
+    cluster.delete_all()
+
+
 def test_udisks_knows_volumes_and_nothing_below(cluster: Cluster) -> None:
     with cluster.new_volume("desk", 64, HEAD) as device:
         head = cluster[HEAD]

@@ -4,6 +4,8 @@ import asyncio
 import random
 from functools import partial
 
+from msgspec.structs import replace
+
 from tests.sim.storm import CALM_S, GRAINS, NAMES, ParityStorm, Storm, carry_out
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
@@ -40,8 +42,16 @@ class CloneStorm(Storm):
             cluster.checker.forget(name)
             self.least[name] = cluster.checker.snapshots.acknowledged(source)
             request = requests.CloneVolume(volume=source, name=name, copies=rng.choice((0, 1, 2)))
+            is_larger = self.world.rng(f"larger:{name}:{self.world.now_s()}").random() < 0.5
+            if is_larger:
+                size_bytes = (await cluster.volume(source)).size_bytes + 2 * MIB + 512
+                request = replace(request, size_bytes=size_bytes, for_guest=True)
             self.world.log(f"asks for {request}")
             await cluster.start_job(request)
+            if is_larger:
+                await cluster.start_job(
+                    requests.GrowVolume(volume=name, size_bytes=size_bytes + MIB)
+                )
         elif cluster.owner(name):
             await carry_out(cluster, requests.DetachVolume(volume=name))
             if rng.random() < 0.3:

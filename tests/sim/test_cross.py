@@ -43,6 +43,8 @@ DEFAULT_SAMPLE = {
     "two-hosts-thin/host-down/maintain-head": WAITS,
     "two-hosts-thin/in-maintenance/empty-head": WAITS,
     "two-hosts-16t/growing/transport": DONE,
+    "two-hosts-guest/with-snapshot/larger-clone": DONE,
+    "two-hosts/host-down/label": DONE,
     "three-hosts/snapshotting/grow": REFUSED,
     "three-hosts/changing-managers/snapshot": None,
     "three-hosts/in-maintenance/managers": REFUSED,

@@ -183,3 +183,11 @@ def test_header_is_validated(description: VolumeCopy) -> None:
 def test_other_file_formats_are_rejected() -> None:
     for content in (b"", MAGIC[:-1], MAGIC, b"\x28\xb5\x2f\xfd" + bytes(100)):
         assert refused(content)
+
+
+@pytest.mark.parametrize("since", ["", "monday"])
+@pytest.mark.parametrize("tail", [bytes(512), b"x" * 1024])
+def test_volume_may_end_within_a_block(since: str, tail: bytes) -> None:
+    volume = b"a" * BLOCK_BYTES + tail
+    content = stream(described(len(volume), since), (0, volume))
+    assert applied(content, b"?" * len(volume)) == volume

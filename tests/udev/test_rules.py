@@ -118,16 +118,43 @@ def test_a_volume_has_links_by_its_name_and_by_its_id(
     }
 
 
+@pytest.mark.parametrize("uuid", [UUID, VolumeDeviceName(VOLUME, 12, for_guest=True).dm_uuid()])
 def test_a_volumes_partition_has_links_by_the_volumes_id(
-    udevd: Udevd, disk: str, tmp_path: Path
+    udevd: Udevd, disk: str, tmp_path: Path, uuid: str
 ) -> None:
     """Links by name could clash with those of a volume named data-part1."""
     rules = tmp_path / "rules"
     rules.mkdir()
-    assert links(udevd, disk, rules, "vastsky-volume-data-part11", f"part11-{UUID}") == {
+    assert links(udevd, disk, rules, "vastsky-volume-data-part11", f"part11-{uuid}") == {
         f"/dev/vastsky/by-id/{VOLUME}-part11",
         f"/dev/disk/by-id/vastsky-{VOLUME}-part11",
     }
+
+
+@pytest.mark.parametrize("for_guest", [False, True])
+def test_only_a_guest_disk_is_not_probed(
+    udevd: Udevd, disk: str, tmp_path: Path, for_guest: bool
+) -> None:
+    """The rules of LVM, mdadm and btrfs act on ID_FS_TYPE, which Debian's rule for device-mapper
+    devices sets."""
+    subprocess.run(
+        [require_program("mkfs.ext4", "e2fsprogs"), "-q", "-F", disk], check=True, timeout=30
+    )
+    rules = tmp_path / "rules"
+    rules.mkdir()
+    probing = (udevd.tree / "usr/lib/udev/rules.d/60-persistent-storage-dm.rules").read_text()
+    (rules / "60-dm.rules").write_text(probing)
+    (rules / "54.rules").write_text('ENV{DM_UDEV_RULES_VSN}="3"\n')
+    uuid = VolumeDeviceName(VOLUME, 12, for_guest).dm_uuid()
+    assert links(udevd, disk, rules, volume_dm_name("vm"), uuid) >= {
+        "/dev/vastsky/vm",
+        f"/dev/vastsky/by-id/{VOLUME}",
+        f"/dev/disk/by-id/vastsky-{VOLUME}",
+    }
+    found = udevd.properties(disk, rules)
+    assert found.get("ID_FS_TYPE") == (None if for_guest else "ext4")
+    assert (f"/dev/disk/by-id/vastsky-guest-{VOLUME}" in found["DEVLINKS"].split()) == for_guest
+    assert found.get("SYSTEMD_READY") != "0"
 
 
 def test_an_internal_device_has_no_links_and_is_left_alone(

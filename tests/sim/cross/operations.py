@@ -162,6 +162,37 @@ class Clone(Operation):
         self.expected.clones.append(self._name)
 
 
+class LargerClone(Clone):
+    """Clones the volume as a larger guest disk, and grows that while it is being copied."""
+
+    async def start(self) -> Job:
+        self._name = f"c{self.scenario.rng.randrange(10**6)}"
+        self._size_bytes = self.cluster.state_of(self.scenario.name).size_bytes
+        larger_bytes = self.expected.size_bytes + MIB + 512
+        request = requests.CloneVolume(
+            volume=self.scenario.name, name=self._name, size_bytes=larger_bytes, for_guest=True
+        )
+        job = await self.cluster.start_job(request)
+        self._grow = requests.GrowVolume(volume=self._name, size_bytes=larger_bytes + 512)
+        await self.cluster.start_job(self._grow)
+        return job
+
+    async def completed(self, job: Job | None) -> None:
+        await self.cluster.do(self._grow)
+        assert self.cluster.state_of(self._name).size_bytes == self._grow.size_bytes
+        await super().completed(job)
+
+
+class Label(Operation):
+    async def start(self) -> None:
+        request = requests.SetLabels(volume=self.scenario.name, add=("vm=17",), remove=())
+        await self.cluster.ask(request)
+
+    async def completed(self, job: Job | None) -> None:
+        found = await self.cluster.ask(requests.ListVolumes(labels=("vm",)))
+        assert [each.name for each in found.volumes] == [self.scenario.name]
+
+
 class BackUp(Operation):
     needs_hosts = needs_space = is_exclusive = True
 
@@ -481,6 +512,8 @@ OPERATIONS: dict[str, type[Operation]] = {
     "snapshot": Snapshot,
     "rollback": RollBack,
     "clone": Clone,
+    "larger-clone": LargerClone,
+    "label": Label,
     "backup": BackUp,
     "restore": Restore,
     "rename": Rename,

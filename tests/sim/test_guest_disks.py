@@ -1,0 +1,223 @@
+"""Tests guest disks: their exact sizes, their sectors, and the mark that udev reads."""
+
+import asyncio
+from collections.abc import Collection
+
+import pytest
+
+from tests.sim import backups, shapes
+from tests.sim.cluster import SimCluster
+from tests.sim.test_cluster import simulate
+from tests.sim.test_recover import lose, recover
+from tests.sim.test_sector_sizes import are_on, with_4kn_disks
+from tests.tiers import long_except
+from vastskyd.manager.derived import desired_state
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.device_names import VolumeDeviceName, volume_dm_name
+from vastskyd.model.errors import BusyError, ConflictError, InvalidError, NoSpaceError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.units import KIB, MIB, TIB
+from vastskyd.node.agent import NodeAgent
+
+EFI_BYTES = 528 * KIB
+ODD_BYTES = 20 * MIB + 512
+KINDS = {
+    "raid1": {},
+    "thin": {"thin": True},
+    "linear": {"copies": 1},
+    "mirror": {"layout": Layout.MIRROR},
+    "raid5": {"layout": Layout.RAID5},
+}
+
+
+def guest(size_bytes: int = ODD_BYTES, **more: object) -> requests.CreateVolume:
+    return requests.CreateVolume(name="v", size_bytes=size_bytes, for_guest=True, **more)
+
+
+def device(cluster: SimCluster, name: str = "v") -> tuple[int, bool]:
+    """Returns the size of the volume's device, and whether its UUID hides it from udev."""
+    blocks = cluster.world.hosts[cluster.attached_on(name)].kernel.blocks.values()
+    (block,) = (each for each in blocks if getattr(each, "dm_name", "") == volume_dm_name(name))
+    return block.size_bytes, VolumeDeviceName.parse(block.uuid).for_guest
+
+
+def run_older(monkeypatch: pytest.MonkeyPatch, older: Collection[str]) -> None:
+    content = NodeAgent._content
+
+    def as_older(agent: NodeAgent) -> object:
+        revision, parts, problems = content(agent)
+        return revision, parts | {"guest_disks": agent._node not in older}, problems
+
+    monkeypatch.setattr(NodeAgent, "_content", as_older)
+
+
+async def grow(cluster: SimCluster, size_bytes: int, name: str = "v") -> None:
+    await cluster.do(requests.GrowVolume(volume=name, size_bytes=size_bytes), 3600)
+
+
+@pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "thin"))
+def test_size_stays_exact_through_growth_snapshots_and_clones(kind: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(guest(EFI_BYTES - 100, **KINDS[kind]))
+        await cluster.attach(head="n2")
+        assert device(cluster) == (EFI_BYTES, True)
+        await backups.write(cluster, 0)
+        segments = len(cluster.state_of("v").segments)
+        await grow(cluster, EFI_BYTES + 512)
+        assert device(cluster) == (EFI_BYTES + 512, True)
+        assert len(cluster.state_of("v").segments) == segments
+        await cluster.checker.snapshots.make("v", "small")
+        await cluster.checker.snapshots.check("n2", "v", "small")
+        await grow(cluster, ODD_BYTES)
+        await backups.write(cluster, 1, 20)
+        await cluster.job(await cluster.checker.snapshots.clone("v", "w", "n3"))
+        await cluster.do(requests.FailoverVolume(volume="v", head="n1"))
+        for name in ("v", "w"):
+            assert device(cluster, name) == (ODD_BYTES, True)
+            await cluster.checker.read_all(cluster.attached_on(name), name)
+        await cluster.do(requests.CloneVolume(volume="v", snapshot="small", name="x"))
+        assert (await cluster.volume("x")).size_bytes == EFI_BYTES + 512
+
+    simulate(body, lambda: shapes.converged(1, 3))
+
+
+def test_largest_volume_has_an_exact_size_on_two_hosts() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(guest(16 * TIB - 512), 3600)
+        await cluster.attach(head="n2")
+        assert device(cluster) == (16 * TIB - 512, True)
+        await backups.write(cluster, 16 * TIB // MIB - 1)
+
+    shapes.simulate(
+        body, lambda: shapes.converged(2, 2, disk_bytes=20 * TIB, hardware=shapes.INSTANT)
+    )
+
+
+def test_other_volumes_keep_their_rounding_and_their_minimum() -> None:
+    async def body(cluster: SimCluster) -> None:
+        with pytest.raises(InvalidError, match="too small for a volume"):
+            await cluster.create(size_bytes=4 * MIB)
+        with pytest.raises(InvalidError, match="too small for a guest disk"):
+            await cluster.ask(guest(100))
+        await cluster.create(size_bytes=ODD_BYTES)
+        await cluster.attach()
+        assert device(cluster) == (21 * MIB, False)
+        await grow(cluster, 21 * MIB + 1)
+        assert device(cluster) == (22 * MIB, False)
+
+    simulate(body, lambda: SimCluster(3))
+
+
+def test_setting_changes_only_while_detached() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create()
+        await cluster.do(requests.CloneVolume(volume="v", name="w", for_guest=True))
+        assert (await cluster.volume("w")).for_guest
+        for wanted in (True, False):
+            await cluster.ask(requests.SetForGuest(volume="v", for_guest=wanted))
+            await cluster.attach()
+            assert device(cluster) == (40 * MIB, wanted)
+            await cluster.ask(requests.SetForGuest(volume="v", for_guest=wanted))
+            with pytest.raises(BusyError, match="is attached on h1"):
+                await cluster.ask(requests.SetForGuest(volume="v", for_guest=not wanted))
+            await cluster.detach()
+
+    simulate(body, lambda: SimCluster(4, disk_bytes=320 * MIB))
+
+
+@pytest.mark.parametrize("thin", [False, True], ids=["thick", "thin"])
+def test_guest_disk_uses_only_512_byte_sectors(thin: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        with pytest.raises(NoSpaceError, match="only disks with sectors of 512 bytes"):
+            await cluster.ask(guest(thin=thin))
+        await cluster.create("large-sectors", 8 * MIB)
+        assert (await cluster.volume("large-sectors")).sector_bytes == 4096
+        await cluster.do(guest(8 * MIB, copies=1, thin=thin))
+        assert await are_on(cluster, "s1")
+        for request in (
+            requests.SetForGuest(volume="large-sectors", for_guest=True),
+            requests.CloneVolume(volume="large-sectors", name="w", for_guest=True),
+        ):
+            with pytest.raises(ConflictError, match="needs sectors of 512 bytes"):
+                await cluster.ask(request)
+
+    simulate(body, lambda: with_4kn_disks("s2", "s3", "s4"))
+
+
+def test_backup_restores_a_guest_disk() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(guest(EFI_BYTES))
+        await cluster.attach(head="n2")
+        await backups.write(cluster, 0)
+        await backups.add_target(cluster)
+        await cluster.do(backups.BACK_UP, 900)
+        await cluster.do(requests.RestoreBackup(backup="v", name="r"), 900)
+        await cluster.attach("r", "n1")
+        assert device(cluster, "r") == (EFI_BYTES, True)
+        assert await cluster.world.hosts["n1"].read("r", 0) == backups.contents(cluster)[0]
+
+    backups.simulate(body)
+
+
+@pytest.mark.parametrize("is_stored", [True, False], ids=["stored", "omitted"])
+def test_database_rebuild(monkeypatch: pytest.MonkeyPatch, is_stored: bool) -> None:
+    """If the disks lack the setting, the device that is in use must still be able to change."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(guest(labels=("vm=17",)))
+        await cluster.attach(head="h2")
+        await backups.write(cluster, 20)
+        await cluster.ask(requests.SetLabels(volume="v", add=("os",), remove=()))
+        await asyncio.sleep(3)
+        await lose(cluster)
+        await recover(cluster)
+        view = await cluster.volume("v")
+        assert (view.size_bytes, view.for_guest) == (ODD_BYTES, is_stored)
+        assert view.labels == (("os", "vm=17") if is_stored else ())
+        await grow(cluster, 24 * MIB)
+        assert device(cluster) == (24 * MIB, True)
+        await cluster.checker.read_all("h2", "v")
+
+    if not is_stored:
+        monkeypatch.setattr(desired_state, "settings_of", lambda _: None)
+    simulate(body, lambda: SimCluster(5))
+
+
+def test_older_head_gets_no_guest_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    run_older(monkeypatch, {"h2"})
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(guest(standby=("h2",)))
+        await cluster.attach(head="h1")
+        with pytest.raises(ConflictError, match="no standby head"):
+            await cluster.ask(requests.FailoverVolume(volume="v"))
+        await cluster.detach()
+        for for_guest in (True, False):  # its size stays odd
+            await cluster.ask(requests.SetForGuest(volume="v", for_guest=for_guest))
+            with pytest.raises(ConflictError, match="a guest disk is not supported on h2"):
+                await cluster.attach(head="h2")
+        with pytest.raises(ConflictError, match="managing guest disks"):
+            await cluster.ask(requests.SetManagers(managers=tuple(map(NodeId, ("h1", "h2", "s1")))))
+
+    simulate(body, lambda: SimCluster(6))
+
+
+def test_older_manager_gets_no_record_that_it_would_damage(monkeypatch: pytest.MonkeyPatch) -> None:
+    run_older(monkeypatch, {"n2"})
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create()
+        await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+        with pytest.raises(ConflictError, match="cannot grow yet"):
+            await grow(cluster, 48 * MIB, "w")
+        for request in (
+            requests.CreateVolume(name="x", size_bytes=8 * MIB, for_guest=True),
+            requests.CloneVolume(volume="v", name="x", labels=("a",)),
+            requests.SetLabels(volume="v", add=("a",), remove=()),
+            requests.SetForGuest(volume="v", for_guest=True),
+        ):
+            with pytest.raises(ConflictError, match="is not supported on n2"):
+                await cluster.ask(request)
+
+    simulate(body, lambda: shapes.converged(7, 3, managers=3))
