@@ -198,7 +198,7 @@ def test_retire_disk(host: SimulatedHost, show: Show) -> None:
 
 def test_guest_disk_labels_and_larger_clone(host: SimulatedHost, show: Show) -> None:
     page = show(host).go("volumes")
-    page.click("Create a volume")
+    page.click("Create volume")
     page.fill("Name", "efi")
     page.fill("Size", "528K")
     page.click("Disk of a virtual machine", css="label")
