@@ -53,7 +53,7 @@ def run_older(monkeypatch: pytest.MonkeyPatch, older: Collection[str]) -> None:
 
 
 async def grow(cluster: SimCluster, size_bytes: int, name: str = "v") -> None:
-    await cluster.do(requests.GrowVolume(volume=name, size_bytes=size_bytes), 3600)
+    await cluster.do(requests.GrowVolume(volume=name, size_bytes=size_bytes))
 
 
 @pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "thin"))
@@ -175,8 +175,8 @@ def test_database_rebuild(monkeypatch: pytest.MonkeyPatch, is_stored: bool) -> N
         view = await cluster.volume("v")
         assert (view.size_bytes, view.for_guest) == (ODD_BYTES, is_stored)
         assert view.labels == (("os", "vm=17") if is_stored else ())
-        await grow(cluster, 24 * MIB)
-        assert device(cluster) == (24 * MIB, True)
+        await cluster.start_job(requests.GrowVolume(volume="v", size_bytes=24 * MIB))
+        await cluster.until("it has grown", 60, lambda: device(cluster) == (24 * MIB, True))
         await cluster.checker.read_all("h2", "v")
 
     if not is_stored:

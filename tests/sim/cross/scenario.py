@@ -86,7 +86,9 @@ SETUPS = {
     "two-hosts-mirror": Setup(hosts=2, copies=2, layout=Layout.MIRROR),
     "two-hosts-thin": Setup(hosts=2, copies=2, thin=True),
     "two-hosts-16t": Setup(hosts=2, copies=2, size_bytes=16 * TIB),
-    "two-hosts-guest": Setup(2, 2, for_guest=True, size_bytes=48 * MIB + 512, only=_ON_GUEST_DISKS),
+    "two-hosts-guest": Setup(
+        2, 2, for_guest=True, size_bytes=48 * MIB + 1024, only=_ON_GUEST_DISKS
+    ),
     "three-hosts": Setup(hosts=3, copies=3),
     "three-hosts-two-copies": Setup(hosts=3, copies=2),
     "three-managers": Setup(hosts=3, copies=3, managers=3),
