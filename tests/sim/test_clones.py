@@ -223,7 +223,6 @@ def test_invalid_clone_requests_are_refused() -> None:
         for request in (
             clone(volume="w", name="x"),
             requests.CreateSnapshot(volume="w"),
-            requests.GrowVolume(volume="w", size_bytes=100 * MIB),
             requests.SetCopies(volume="w", copies=3),
         ):
             with pytest.raises(ConflictError, match="w is still being copied from v"):

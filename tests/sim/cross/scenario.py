@@ -79,16 +79,14 @@ class Setup:
 _RESHAPING = ("grow", "layout", "widen", "narrow")
 _ON_SEGMENTS = (*_RESHAPING, "snapshot", "rollback", "clone", "backup", "restore", "transport")
 _ON_HOSTS = ("maintain-head", "maintain-peer", "empty-head")
-_ON_GUEST_DISKS = (*_ON_SEGMENTS, "larger-clone", "rename", "serve", "maintain-head")
+_OF_GUESTS = (*_ON_SEGMENTS, "larger-clone", "rename", "serve", "maintain-head")
 SETUPS = {
     "one-host": Setup(hosts=1, copies=2, disks=3),
     "two-hosts": Setup(hosts=2, copies=2),
     "two-hosts-mirror": Setup(hosts=2, copies=2, layout=Layout.MIRROR),
     "two-hosts-thin": Setup(hosts=2, copies=2, thin=True),
     "two-hosts-16t": Setup(hosts=2, copies=2, size_bytes=16 * TIB),
-    "two-hosts-guest": Setup(
-        2, 2, for_guest=True, size_bytes=48 * MIB + 1024, only=_ON_GUEST_DISKS
-    ),
+    "two-hosts-guest": Setup(2, 2, for_guest=True, size_bytes=48 * MIB + 1024, only=_OF_GUESTS),
     "three-hosts": Setup(hosts=3, copies=3),
     "three-hosts-two-copies": Setup(hosts=3, copies=2),
     "three-managers": Setup(hosts=3, copies=3, managers=3),
