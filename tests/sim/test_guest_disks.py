@@ -160,6 +160,21 @@ def test_backup_restores_a_guest_disk() -> None:
     backups.simulate(body)
 
 
+def test_guest_disk_that_is_restored_to_large_sectors_has_whole_sectors() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(guest(EFI_BYTES + 512, copies=1))
+        await backups.add_target(cluster)
+        await cluster.do(backups.BACK_UP, 900)
+        job = await cluster.do(requests.RestoreBackup(backup="v", name="r", copies=2), 900)
+        assert "now has 4096-byte sectors" in job.message
+        await cluster.attach("r")
+        assert device(cluster, "r") == (EFI_BYTES + 4096, True)
+        await grow(cluster, EFI_BYTES + 4096 + 512, "r")
+        assert device(cluster, "r") == (EFI_BYTES + 8192, True)
+
+    backups.simulate(body, lambda: with_4kn_disks("s2", "s3", "s4"))
+
+
 @pytest.mark.parametrize("is_stored", [True, False], ids=["stored", "omitted"])
 def test_database_rebuild(monkeypatch: pytest.MonkeyPatch, is_stored: bool) -> None:
     """If the disks lack the setting, the device that is in use must still be able to change."""

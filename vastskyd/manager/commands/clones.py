@@ -107,7 +107,7 @@ def _with_options(
     because the device from which it is copied reads as zeros beyond the source's end."""
     for_guest, size_bytes = source.for_guest or request.for_guest, clone.size_bytes
     if request.size_bytes not in (0, size_bytes):
-        size_bytes = rounded_size(request.size_bytes, for_guest=for_guest)
+        size_bytes = rounded_size(request.size_bytes, clone.sector_bytes, for_guest=for_guest)
     if size_bytes < clone.size_bytes:
         raise ConflictError(
             f"the source has {format_unrounded(clone.size_bytes)}, and its clone cannot be smaller",

@@ -26,7 +26,7 @@ def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
     new size (manager/rules/growth.py). A repeated request returns that job, or a completed one.
     """
     volume = context.records.volume(request.volume)
-    size_bytes = rounded_size(request.size_bytes, for_guest=volume.for_guest)
+    size_bytes = rounded_size(request.size_bytes, volume.sector_bytes, for_guest=volume.for_guest)
     coming_bytes = volume.queued_bytes or volume.growing_to_bytes or volume.size_bytes
     if volume.state is VolumeState.AVAILABLE and coming_bytes in (size_bytes, request.size_bytes):
         return _repeated(context, volume)

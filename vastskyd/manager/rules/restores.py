@@ -62,17 +62,17 @@ def create_restored_volume(
         if policy.parity_legs:  # the error's own hint names options that a restore lacks
             hint = "enrol disks or delete volumes; or restore it as a mirror: --copies"
         raise NoSpaceError(error.message, hint=hint) from error
-    is_exact = original.for_guest and common_sector_bytes(context, placed) <= SECTOR_BYTES
+    sector_bytes = common_sector_bytes(context, placed)
     volume = Volume(
         id=task.volume,
         name=name,
-        size_bytes=rounded_size(original.size_bytes, for_guest=is_exact),
+        size_bytes=rounded_size(original.size_bytes, sector_bytes, for_guest=original.for_guest),
         copies=len(placed[0].extents),
         layout=layout,
         state=VolumeState.CREATING,
         segments=(),
         created_s=context.wall_s,
-        sector_bytes=common_sector_bytes(context, placed),
+        sector_bytes=sector_bytes,
         transport=context.records.the_cluster().transport,
         pool=pool,
         for_guest=original.for_guest,

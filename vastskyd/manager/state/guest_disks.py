@@ -14,9 +14,11 @@ from vastskyd.model.units import KIB, SECTOR_BYTES, align_up, format_size
 GUEST_DISK_MIN_BYTES = 64 * KIB
 
 
-def rounded_size(size_bytes: int, *, for_guest: bool) -> int:
-    """Returns the size of the device for a requested size."""
-    return -(-size_bytes // SECTOR_BYTES) * SECTOR_BYTES if for_guest else align_up(size_bytes)
+def rounded_size(size_bytes: int, sector_bytes: int = 0, *, for_guest: bool) -> int:
+    """Returns the size of the device for a requested size. A guest disk has large sectors only if
+    its backup could not be restored to other disks."""
+    unit_bytes = sector_bytes or SECTOR_BYTES
+    return -(-size_bytes // unit_bytes) * unit_bytes if for_guest else align_up(size_bytes)
 
 
 def check_guest_size(size_bytes: int) -> None:
