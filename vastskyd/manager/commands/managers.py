@@ -3,6 +3,7 @@
 import msgspec
 
 from vastskyd.manager.commands.copies import has_parity_volumes, older_release
+from vastskyd.manager.commands.guest_disks import check_new_managers
 from vastskyd.manager.commands.service_checks import check_service_managers
 from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
 from vastskyd.manager.state.context import PlanningContext
@@ -24,6 +25,7 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     _check_set(context, cluster, wanted)
     check_service_managers(context, (node for node in wanted if node not in managers_of(cluster)))
     _check_features(context, wanted)
+    check_new_managers(context, wanted)
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
         if is_same:
