@@ -499,7 +499,7 @@ ATTACHMENT = Interface(
         Method(
             "Detach", requests.DetachVolume,
             "Detaches the volume from this host, unless it is in use.",
-            Action.ATTACH_VOLUME, target=("volume",),
+            Action.ATTACH_VOLUME, target=("volume",), options=("dry_run", "idempotency_key"),
             raises=(ConflictError, NotFoundError),
         ),
     ),

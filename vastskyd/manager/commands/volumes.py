@@ -279,7 +279,14 @@ def _ongoing_attach(
 
 
 def detach_volume(context: PlanningContext, request: DetachVolume) -> Job:
-    return detach(context, context.records.volume(request.volume))
+    volume = context.records.volume(request.volume)
+    if request.head:
+        head, attachment = context.records.node(request.head).id, volume.user_attachment()
+        if attachment is None or attachment.head != head:
+            job = context.start_job(JobKind.DETACH, volume.id, volume.name)
+            context.end_job(job, f"volume {volume.name} is not attached on {head}")
+            return context.records.jobs[job.id]
+    return detach(context, volume)
 
 
 def scrub_volume(context: PlanningContext, request: ScrubVolume) -> Job:

@@ -418,10 +418,14 @@ def scrub(
 
 @volume.command()
 @any_names_argument
+@option("--from", "head", field=requests.DetachVolume.head, metavar="NODE", callback=not_empty,
+        shell_complete=head_names)  # fmt: skip
 @change_options
 @no_wait_option
 @json_option
-def detach(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def detach(
+    names: tuple[str, ...], head: str | None, options: RequestOptions, no_wait: bool, as_json: bool
+) -> None:
     """Detach volumes or snapshots.
 
     A device that is mounted or otherwise in use is refused. For a share, or a volume that is served
@@ -430,17 +434,20 @@ def detach(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_js
     \b
     Examples:
       vastskyctl volume detach data
+      vastskyctl volume detach data --from head1
       vastskyctl volume detach data@monday
 
     With --json: Job; JobList for several names.
     """
-    changes = options.apply_each({name: _detach_request(name) for name in names})
+    changes = options.apply_each({name: _detach_request(name, head or "") for name in names})
     with connect() as client:
         start_jobs(client, changes, as_json=as_json, no_wait=no_wait)
 
 
-def _detach_request(name: str) -> requests.ChangeRequest:
+def _detach_request(name: str, head: str) -> requests.ChangeRequest:
     parent, snapshot = split_name(name)
+    if snapshot and head:
+        raise click.UsageError(f"{name} is a snapshot, which follows its volume: omit --from")
     if snapshot:
         return requests.DetachSnapshot(volume=parent, snapshot=snapshot)
-    return requests.DetachVolume(volume=name)
+    return requests.DetachVolume(volume=name, head=head)

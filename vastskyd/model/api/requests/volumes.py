@@ -333,7 +333,12 @@ class ScrubVolume(ChangeRequest):
 class DetachVolume(ChangeRequest):
     """Detaches a volume. The job fails if the volume is in use."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"head": 2}
+
     volume: str
+    head: str = ""
+    """Detach the volume only from this node. If it is not attached there, nothing changes and the
+    request succeeds."""
 
 
 class ExplainPlacement(UserRequest):
