@@ -443,6 +443,8 @@ def test_a_manager_of_the_release_reads_todays_records(
         kind: {key: msgspec.msgpack.decode(content) for key, content in entries.items()}
         for kind, entries in database(state / "manager.db").items()
     }
+    for job in written["jobs"].values():
+        assert not job.pop("node")  # it is set only for shared volumes, which need newer managers
     read = released_program(version, program, cluster_backup(state))
     assert list(lost([written, written], read)) == []
 

@@ -8,8 +8,10 @@ from vastskyd.head.planning.observed import (
     ObservedCopy,
     ObservedDevices,
     ObservedLeg,
+    ObservedLink,
     ObservedMirror,
     ObservedPool,
+    ObservedUse,
     ObservedVolume,
     kernel_name,
 )
@@ -17,14 +19,17 @@ from vastskyd.head.planning.pool_fill import FillMeter
 from vastskyd.model.cluster.parity import split_array_number
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.device_names import (
+    BaseName,
     ChangeName,
     CloneExtentName,
     LegName,
+    LinkName,
     MirrorName,
     PathName,
     PoolName,
     SnapshotDeviceName,
     SourceName,
+    UseName,
     VolumeDeviceName,
     is_abandoned,
     parse_array_uuid,
@@ -54,7 +59,7 @@ _POOL_PARTS = 128
 
 
 class _Shown(msgspec.Struct, frozen=True):
-    """The raw kernel state. `legs` holds the multipath status of legs, by device-mapper UUID."""
+    """The raw kernel state. `legs` holds the multipath status of legs and links, by UUID."""
 
     devices: tuple[DmDevice, ...]
     paths: tuple[LegPath, ...]
@@ -92,7 +97,8 @@ async def _read(kernel: Kernel) -> _Shown:
     copies: dict[ChangeName, CopyStatus] = {}
     pools: dict[PoolName, PoolStatus] = {}
     for device in devices:
-        leg, mirror = LegName.parse(device.uuid), MirrorName.parse(device.uuid)
+        leg = LegName.parse(device.uuid) or LinkName.parse(device.uuid)
+        mirror = MirrorName.parse(device.uuid)
         with suppress(NotFoundError):
             if leg is not None:
                 legs[device.uuid] = await kernel.dm.leg_status(leg)
@@ -143,7 +149,7 @@ def _rounded_up(used_bytes: int, size_bytes: int) -> int:
 
 
 def _combine(shown: _Shown) -> ObservedDevices:
-    paths = [*shown.paths]
+    paths = [path for path in shown.paths if UseName.of_path(path.name) is None]
     legs: dict[ExtentId, ObservedLeg] = {}
     volumes: dict[VolumeId, ObservedVolume] = {}
     stale_devices: list[ObservedVolume] = []
@@ -158,6 +164,13 @@ def _combine(shown: _Shown) -> ObservedDevices:
                 stale_devices.append(_volume(name, device))
             else:
                 volumes[name.volume] = _volume(name, device)
+        elif (base := BaseName.parse(device.uuid)) is not None:
+            if device.slaves:
+                volumes[base.volume] = _volume(base, device)
+            else:
+                stale_devices.append(_volume(base, device))
+        elif (use := UseName.parse(device.uuid)) is not None and is_abandoned(device.name):
+            stale_devices.append(_top(use, device))
         elif (snapshot := SnapshotDeviceName.parse(device.uuid)) is not None:
             if is_abandoned(device.name):
                 of_volume = VolumeDeviceName(snapshot.volume, snapshot.epoch)
@@ -188,7 +201,37 @@ def _combine(shown: _Shown) -> ObservedDevices:
         snapshots,
         _clone_sources(shown.devices),
         snapshot_devices,
+        uses=_uses(shown),
     )
+
+
+def _uses(shown: _Shown) -> dict[UseName, ObservedUse]:
+    tops: dict[UseName, ObservedVolume] = {}
+    links: dict[UseName, ObservedLink] = {}
+    paths: dict[UseName, tuple[LegPath, ...]] = {}
+    for device in shown.devices:
+        if (use := UseName.parse(device.uuid)) is not None and not is_abandoned(device.name):
+            tops[use] = _top(use, device)
+        elif (link := LinkName.parse(device.uuid)) is not None and device.uuid in shown.legs:
+            links[UseName(link.volume, link.number)] = _link(device, shown.legs[device.uuid])
+    for path in shown.paths:
+        if (use := UseName.of_path(path.name)) is not None:
+            paths[use] = (*paths.get(use, ()), path)
+    return {
+        use: ObservedUse(use, tops.get(use), links.get(use), paths.get(use, ()))
+        for use in (*tops, *links, *paths)
+    }
+
+
+def _top(use: UseName, device: DmDevice) -> ObservedVolume:
+    """The device of a use has no epoch."""
+    return _volume(VolumeDeviceName(use.volume, 0), device)
+
+
+def _link(device: DmDevice, status: MultipathStatus) -> ObservedLink:
+    path, condition = status.paths[0] if status.paths else ("", PathCondition.FAILED)
+    failed = condition is PathCondition.FAILED
+    return ObservedLink(device.device, path, failed, status.queues_io, device.size_bytes)
 
 
 def _clone_sources(devices: tuple[DmDevice, ...]) -> dict[VolumeId, dict[str, int]]:

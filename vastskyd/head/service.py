@@ -28,11 +28,14 @@ from vastskyd.head.planning.actions import (
 )
 from vastskyd.head.planning.assembly import Plan, plan_volume
 from vastskyd.head.planning.leg_paths import legs_changed, new_paths
-from vastskyd.head.planning.observed import LegFailure, ObservedDevices
+from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
+from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.scrubber import Scrubber
+from vastskyd.head.use_servers import UseExports
+from vastskyd.head.uses import Uses
 from vastskyd.head.volume_server import VolumeServer
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
@@ -44,6 +47,7 @@ from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, Vasts
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import HostInventory
+from vastskyd.model.protocol.peer_requests import OpenUse, UseOpened
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import HeadReportedState, VolumeCondition, VolumeStatus
 from vastskyd.ports.host import Clock, Kernel
@@ -113,6 +117,9 @@ class HeadRole:
         self._changes = Changes(kernel.pools)
         self._connections = Connections(addresses, port, kernel.initiator, peers, clock, changed)
         self._acts: dict[VolumeId, _Act] = {}
+        self._uses = Uses(node, addresses, kernel, peers, clock, self._unsettle)
+        self._exports = UseExports(kernel.use_servers, clock, self._unsettle)
+        self._bases: dict[VolumeId, ObservedVolume] = {}
         self._background: dict[str, asyncio.Task[None]] = {}
         self._waits = LegWaits()
         self._users: dict[VolumeId, tuple[str, ...]] = {}
@@ -146,7 +153,7 @@ class HeadRole:
             task.cancel()
         ended = (
             self._connections.stop(), self._scrubber.stop(), self._server.stop(),
-            self._changes.stop(),
+            self._changes.stop(), self._uses.stop(), self._exports.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -162,11 +169,12 @@ class HeadRole:
 
     @property
     def busy(self) -> bool:
-        return bool(self._acts or self._background or self._connections.busy or self._scrubber.busy)
+        others = (self._connections, self._scrubber, self._uses)
+        return bool(self._acts or self._background or any(each.busy for each in others))
 
     def rest_s(self, most_s: float) -> float:
         """Returns the seconds until the next pass, unless `changed` is called earlier."""
-        if self._acts or self._background or self._scrubber.busy or self._copies:
+        if self._acts or self._background or self._scrubber.busy or self._uses.busy or self._copies:
             return min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
         timers = (self._waits, self._monitor, self._server)
@@ -196,6 +204,7 @@ class HeadRole:
         )
         await self._throttle.adjust(desired, observed, self._clock.monotonic_s())
         await self._server.check_host()
+        await self._exports.adopt(desired, observed)
         settled, self._settled = self._settled, None
         if (
             settled is not None
@@ -229,6 +238,7 @@ class HeadRole:
             # Left by an earlier vastskyd that was killed. Incomplete arrays with legs are observed.
             self._start("arrays without legs", self._kernel.md.discard_incomplete)
             self._is_first_look = False
+        self._uses.begin_pass()
         busy = {v: act for v, act in self._acts.items() if not act.task.done()}
         self._acts = busy.copy()
         self._background = {
@@ -250,6 +260,7 @@ class HeadRole:
             self._cut(device)
         for leg in seen.revive:
             self._revive(leg)
+        self._follow_uses(desired, observed, busy)
         plans = self._plans(desired, observed, seen.failures)
         self._server.look(desired, observed, plans)
         for volume, plan in plans.items():
@@ -261,18 +272,38 @@ class HeadRole:
         self._scrubber.look(desired, observed)
         return plans
 
+    def _follow_uses(
+        self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[VolumeId]
+    ) -> None:
+        """Uses get a base only after the actions that may create or release it have ended."""
+        self._bases = {
+            spec.id: base
+            for spec in desired.volumes
+            if (spec.id in self._bases or spec.id not in busy)
+            and (base := base_for_uses(spec, observed)) is not None
+        }
+        self._exports.look(desired, self._bases)
+        self._uses.look(desired, observed, self._bases)
+
+    async def open_use(self, user: NodeId, request: OpenUse) -> UseOpened:
+        return await self._exports.open(user, request)
+
     def _report(
         self, desired: HeadDesiredState, statuses: Mapping[VolumeId, VolumeStatus]
     ) -> HeadReportedState:
         specs = {spec.id: spec for spec in desired.volumes}
         return HeadReportedState(
             volumes=tuple(
-                self._server.with_report(specs[v], statuses[v]) for v in sorted(statuses)
+                self._server.with_report(
+                    specs[v], self._exports.with_revoked(specs[v], statuses[v])
+                )
+                for v in sorted(statuses)
             ),
             missing_packages=self._server.missing_packages,
             allowed_units=self._server.allowed_units,
             networks=self._server.networks,
             lacks_parity=not self._kernel.md.supports_parity(),
+            uses=self._uses.statuses,
         )
 
     @property
@@ -346,8 +377,7 @@ class HeadRole:
             users = self._users.get(spec.id, ())
             awaited = self._waits.awaited(spec, observed, connecting, now_s, timeout_s)
             plan_spec = self._plan[spec.id] = known.get(spec.id) or Memo(plan_volume)
-            if not spec.attached and self._server.is_unmounting(spec.id):
-                # The unmount writes to the volume, and may need a leg or space in its pool.
+            if not spec.attached and self._is_draining(spec.id):
                 attached = msgspec.structs.replace(spec, attached=True)
                 plan = plan_spec(attached, observed, failures, (), awaited=awaited).detaching()
             else:
@@ -357,6 +387,15 @@ class HeadRole:
             gone = not spec.attached and spec.id not in observed.volume_ids()
             plans[spec.id] = Plan((), None) if gone else self._explained(spec, plan)
         return plans
+
+    def _is_draining(self, volume: VolumeId) -> bool:
+        """Returns whether an unmount or a use may still write to a volume that should be detached.
+        Their writes may need a leg, or space in the pool."""
+        return (
+            self._server.is_unmounting(volume)
+            or self._exports.serves(volume)
+            or self._uses.may_open_link(volume)
+        )
 
     def _explained(self, spec: VolumeSpec, plan: Plan) -> Plan:
         act = self._acts.get(spec.id)

@@ -6,7 +6,8 @@ A leg without a path queues I/O until vastskyd stops that. Without vastskyd, the
 Served volumes are stopped first. Unused volumes are removed cleanly. A volume in use whose I/O is
 queued, or whose writes wait for the manager, is removed like a fenced one, so that no program
 relies on a write that only some legs have. A working volume in use is left alone: it is unmounted
-later.
+later. The same holds for the uses of shared volumes. Their export servers are stopped, so other
+hosts queue their I/O until another head has taken over.
 """
 
 import asyncio
@@ -21,9 +22,17 @@ from vastskyd.head.planning.actions import (
     StopArray,
     UnmapVolume,
 )
-from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedLeg, kernel_name
+from vastskyd.head.planning.observed import (
+    LegFailure,
+    ObservedDevices,
+    ObservedLeg,
+    ObservedUse,
+    kernel_name,
+)
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_teardown
+from vastskyd.head.planning.uses import plan_removal
 from vastskyd.model.cluster.records import Transport
+from vastskyd.model.device_names import UseName
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.host import Clock, Kernel
@@ -43,8 +52,9 @@ class HeadShutdown:
     def __init__(self, kernel: Kernel, clock: Clock) -> None:
         self._kernel = kernel
         self._clock = clock
-        self._busy: dict[VolumeId, asyncio.Task[None]] = {}
+        self._busy: dict[VolumeId | UseName, asyncio.Task[None]] = {}
         self._stops: dict[VolumeId, asyncio.Task[bool]] = {}
+        self._servers: tuple[str, ...] = ()
 
     async def run(self) -> None:
         """Removes volumes until none is left to wait for, or AT_MOST_S have passed."""
@@ -85,6 +95,7 @@ class HeadShutdown:
             return True
         self._busy = {volume: task for volume, task in self._busy.items() if not task.done()}
         waiting = bool(self._busy or stopping)
+        waiting |= await self._stop_sharing(observed, forced=after_s > GENTLY_S)
         for volume in observed.volume_ids():
             if volume in stopping and after_s <= GENTLY_S:
                 continue
@@ -101,6 +112,26 @@ class HeadShutdown:
             await self._tried(action.device, action.run(self._kernel))
         return waiting
 
+    async def _stop_sharing(self, observed: ObservedDevices, *, forced: bool) -> bool:
+        """Starts the next actions of each use, and ends the export servers. Returns whether
+        anything is left to wait for."""
+        waiting = False
+        for name, use in observed.uses.items():
+            actions = next_use_actions(use, observed)
+            waiting |= bool(actions)
+            if actions and name not in self._busy:
+                self._busy[name] = asyncio.create_task(self._act(name.volume, actions))
+        if not forced and any(each.is_base for each in observed.volumes.values()):
+            await self._tried("export servers", self._end_servers())
+            waiting |= bool(self._servers)
+        return waiting
+
+    async def _end_servers(self) -> None:
+        told, self._servers = self._servers, await self._kernel.use_servers.names()
+        for name in self._servers:
+            if name not in told:
+                await self._tried(name, self._kernel.use_servers.terminate(name))
+
     async def _act(self, volume: VolumeId, actions: tuple[DeviceAction, ...]) -> None:
         for action in actions:
             if not await self._tried(f"volume {volume}", action.run(self._kernel)):
@@ -115,6 +146,15 @@ class HeadShutdown:
             log.warning("%s: %s", what, as_vastsky_error(what, raised).message)
             return False
         return True
+
+
+def next_use_actions(use: ObservedUse, observed: ObservedDevices) -> tuple[DeviceAction, ...]:
+    """Returns the next actions for a use of a shared volume. One that is open and works stays."""
+    link, base = use.link, observed.volumes.get(use.name.volume)
+    devices = [path.device for path in use.paths if path.alive] + ([base.device] if base else [])
+    works = link is not None and not link.failed and any(map(link.uses, devices))
+    is_open = use.top is not None and use.top.open_count > 0
+    return () if is_open and works else plan_removal(use, force=is_open)
 
 
 def next_actions(

@@ -30,13 +30,14 @@ _NESTS_FROM = (6, 8)
 _WRITE_AND_WAIT = 7  # SYNC_FILE_RANGE_WRITE_AND_WAIT in include/uapi/linux/fs.h
 
 
-async def freeze(place: str, number: str) -> Process | None:
+async def freeze(place: str, number: str, *, nested: bool = True) -> Process | None:
     """Freezes the file system of the device "major:minor" that is mounted at `place`, however long
     that takes. It stays frozen until `thaw`, but at most for HOLD_MAX_S.
 
-    Returns the process that owns the freeze, or None if it is left to the suspend.
+    Returns the process that owns the freeze, or None if it is left to the suspend. `nested`: the
+    device that will be suspended is the mounted one, so the suspend freezes it too.
     """
-    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < _NESTS_FROM:
+    if nested and tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < _NESTS_FROM:
         return None
     script = _SCRIPT.format(number=number, hold_s=HOLD_MAX_S)
     owner = await asyncio.create_subprocess_exec(

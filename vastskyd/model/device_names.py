@@ -4,6 +4,7 @@ device-mapper allows 127 bytes for a name and 128 for a UUID; a leg's UUID is th
 QEMU allows 31 bytes for a node name: "x-" and 16 digits.
 """
 
+import hashlib
 import re
 from functools import lru_cache
 
@@ -23,6 +24,9 @@ _CHANGE = re.compile(r"VASTSKY-CHANGE-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
 _POOL = re.compile(r"VASTSKY-(?:POOL|MAP|SPACE)-([0-9a-f]{24})-(\d{1,10})")
 _SNAPSHOT = re.compile(r"VASTSKY-SNAPSHOT-([0-9a-f]{24})-(\d{1,8})-(\d{1,10})")
 _SOURCE = re.compile(r"VASTSKY-SOURCE-([0-9a-f]{24})-(\d{1,8})-(\d{1,10})")
+_BASE = re.compile(r"VASTSKY-BASE-([0-9a-f]{24})-(\d{1,10})")
+_USE = re.compile(r"VASTSKY-VOLUME-([0-9a-f]{24})-USE(\d{1,10})")
+_LINK = re.compile(r"VASTSKY-LINK-([0-9a-f]{24})-(\d{1,10})")
 _CLONE = re.compile(r"VASTSKY-CLONE-([0-9a-f]{24})-([0-9a-f]{16})-(\d{1,10})")
 _VOLUME = re.compile(r"VASTSKY-VOLUME-([0-9a-f]{24})-(\d{1,10})")
 
@@ -217,6 +221,72 @@ class VolumeDeviceName(msgspec.Struct, frozen=True):
         return None if match is None else VolumeDeviceName(VolumeId(match[1]), int(match[2]))
 
 
+class BaseName(VolumeDeviceName, frozen=True):
+    """The hidden device of a shared volume on its head, which all of its uses reach."""
+
+    def dm_name(self) -> str:
+        return f"vastsky-base-{self.volume}-{self.epoch}"
+
+    def dm_uuid(self) -> str:
+        return f"VASTSKY-BASE-{self.volume}-{self.epoch}"
+
+    @staticmethod
+    @lru_cache(_CACHE_SIZE)
+    def parse(dm_uuid: str) -> "BaseName | None":
+        match = _BASE.fullmatch(dm_uuid)
+        return None if match is None else BaseName(VolumeId(match[1]), int(match[2]))
+
+
+class UseName(msgspec.Struct, frozen=True):
+    """A shared volume's device on a host that uses it. It outlasts the volume's epochs."""
+
+    volume: VolumeId
+    number: int
+
+    def dm_uuid(self) -> str:
+        return f"VASTSKY-VOLUME-{self.volume}-USE{self.number}"
+
+    @staticmethod
+    @lru_cache(_CACHE_SIZE)
+    def parse(dm_uuid: str) -> "UseName | None":
+        match = _USE.fullmatch(dm_uuid)
+        return None if match is None else UseName(VolumeId(match[1]), int(match[2]))
+
+    def link(self) -> "LinkName":
+        return LinkName(self.volume, self.number)
+
+    def as_extent(self) -> ExtentId:
+        """Returns what stands for an extent in the names of the use's connections."""
+        return ExtentId(f"{self.volume}.{self.number}")
+
+    @staticmethod
+    def of_path(path: "PathName") -> "UseName | None":
+        volume, _, number = path.extent.partition(".")
+        return UseName(VolumeId(volume), int(number)) if number else None
+
+
+class LinkName(msgspec.Struct, frozen=True):
+    """The multipath device below a use's device, which queues its I/O while the head changes."""
+
+    volume: VolumeId
+    number: int
+
+    def dm_name(self) -> str:
+        return f"vastsky-link-{self.volume}-{self.number}"
+
+    def dm_uuid(self) -> str:
+        return f"VASTSKY-LINK-{self.volume}-{self.number}"
+
+    @staticmethod
+    @lru_cache(_CACHE_SIZE)
+    def parse(dm_uuid: str) -> "LinkName | None":
+        match = _LINK.fullmatch(dm_uuid)
+        return None if match is None else LinkName(VolumeId(match[1]), int(match[2]))
+
+
+MultipathName = LegName | LinkName
+
+
 NO_CACHE = "0"
 """The cache id of a connection whose storage host was asked for write-back, and declined."""
 
@@ -264,9 +334,15 @@ def name_when_abandoned(dm_uuid: str) -> str | None:
     """
     if (volume := VolumeDeviceName.parse(dm_uuid)) is not None:
         return stale_device_name(volume.volume, volume.epoch)
+    if (use := UseName.parse(dm_uuid)) is not None:
+        return f"vastsky-wreck-{use.volume}-use{use.number}"
     if (snapshot := SnapshotDeviceName.parse(dm_uuid)) is not None:
         return f"{stale_device_name(snapshot.volume, snapshot.epoch)}-{snapshot.device}"
     return None
+
+
+def is_base(dm_name: str) -> bool:
+    return dm_name.startswith("vastsky-base-")
 
 
 def is_abandoned(dm_name: str) -> bool:
@@ -331,6 +407,21 @@ def export_key(extent: ExtentId, name: str) -> str:
 def served_target(volume: VolumeId) -> str:
     """Returns the name of the iSCSI target that serves a volume to external initiators."""
     return f"{IQN_PREFIX}volume.{volume}"
+
+
+def use_server_name(volume: VolumeId, user: NodeId) -> str:
+    """Returns the name of the server that exports a shared volume to a host. It is part of a
+    socket's path, which has no space for a long host name."""
+    return f"{volume}.{hashlib.sha256(user.encode()).hexdigest()[:16]}"
+
+
+def is_use_server(name: str) -> bool:
+    """Tells these servers from those of extents, which have the name of a head."""
+    return "." in name
+
+
+def use_server_volume(name: str) -> VolumeId:
+    return VolumeId(name.partition(".")[0])
 
 
 def export_unit(head: NodeId) -> str:

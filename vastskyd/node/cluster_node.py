@@ -297,6 +297,8 @@ class ClusterNode:
             return await self._start_member(peer, request)
         if isinstance(request, _StorageRequest):
             return await self._route_to_storage(peer, request)
+        if isinstance(request, peer_requests.OpenUse) and self._head is not None:
+            return await self._head.open_use(peer, request)
         if isinstance(request, peer_requests.ReadBackups):
             if peer not in self.managers.hosts or self._head is None:
                 raise DeniedError(f"{self.identity.node} does not read backups for {peer}")

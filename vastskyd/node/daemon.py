@@ -217,7 +217,7 @@ class Host:
         config = self._config
         finish_save(bootstrap.tls_directory(config))
         tls = bootstrap.tls_in_use(config, self._credentials)
-        kernel = HostKernel(self._calls, tls, identity.node)
+        kernel = HostKernel(self._calls, tls, identity.node, config.runtime_path)
         self._hub = hub = self._make_hub(identity, kernel.boot_id(), tls)
         storage = ManagerStorage(identity, config, self._clock, _run)
         ports = Ports(
@@ -239,7 +239,9 @@ class Host:
         self._member.tell(self._view_changed.set)
         self._member.identity_changed = self._change_identity
         self._preflight = Preflight(self._member)
-        servers = ServerCertificates(ports.exports, config.runtime_path, self._clock, _run)
+        servers = ServerCertificates(
+            ports.exports, config.runtime_path, self._clock, _run, uses=kernel.use_servers
+        )
         certificates = self._certificates = self._make_certificates(
             identity, hub, storage.issuer, servers
         )

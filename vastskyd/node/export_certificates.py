@@ -46,9 +46,15 @@ class ServerCertificates:
     systemd may hide the credentials of other units."""
 
     def __init__(
-        self, exports: Target, runtime_dir: Path, clock: Clock, run: Run, proc: Path = _PROC
+        self,
+        exports: Target,
+        runtime_dir: Path,
+        clock: Clock,
+        run: Run,
+        proc: Path = _PROC,
+        uses: Target | None = None,
     ) -> None:
-        self._exports = exports
+        self._targets = (exports,) if uses is None else (exports, uses)
         self._runtime_dir = runtime_dir
         self._clock = clock
         self._run = run
@@ -59,7 +65,7 @@ class ServerCertificates:
     ) -> tuple[NodeId, ...]:
         """Returns the heads whose export server should be restarted to use these certificates."""
         found = []
-        for server in await self._exports.running():
+        for server in [each for target in self._targets for each in await target.running()]:
             if server.encryption is Encryption.TLS:
                 directory = await self._credentials(server.head)
                 if self._is_old(server.head, directory, certificate, authorities):
@@ -101,7 +107,8 @@ class ServerCertificates:
             return False
 
     async def renew(self, head: NodeId) -> None:
-        """Stops the server. The storage role starts it again with all its exports."""
+        """Stops the server. The storage role starts it again with all its exports, and the head
+        that of a shared volume when its user reconnects."""
         await self._run(("systemctl", "stop", export_unit(head)), _STOP_TIMEOUT_S)
 
 

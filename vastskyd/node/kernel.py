@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from vastskyd.kernel import subprocesses
 from vastskyd.kernel.block_counters import LinuxBlockStatistics
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
@@ -12,23 +13,29 @@ from vastskyd.node.kernel_events import KernelEvents
 from vastskyd.node.transports import HostInitiator
 from vastskyd.ports.transport import Initiator
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
+from vastskyd.transports.nbd.use_servers import QemuUseServers
 from vastskyd.transports.served.systemd import Systemd
 from vastskyd.transports.served.target import ServedVolumes
 
 _NOBODY = NodeId("")
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+_RUNTIME = Path("/run/vastsky")
+_CREDENTIALS = Path("/run/credentials")
 
 
 class HostKernel:
     """`tls_dir` contains ca-cert.pem, client-cert.pem and client-key.pem. `node` is this host's
     name, which only a head needs, to connect."""
 
-    def __init__(self, calls: Calls, tls_dir: Path, node: NodeId = _NOBODY) -> None:
+    def __init__(
+        self, calls: Calls, tls_dir: Path, node: NodeId = _NOBODY, runtime_dir: Path = _RUNTIME
+    ) -> None:
         self._dm = LinuxDeviceMapper(calls)
         self._pools = LinuxThinPools(self._dm)
         self._md = LinuxMd(calls)
         self._initiator = HostInitiator(calls, tls_dir, node)
         self._volume_target = ServedVolumes(IscsiVolumes(calls), Systemd())
+        self._use_servers = QemuUseServers(runtime_dir, _CREDENTIALS, subprocesses.run)
         self._statistics = LinuxBlockStatistics(calls)
         self._events = KernelEvents(self._initiator)
 
@@ -51,6 +58,10 @@ class HostKernel:
     @property
     def volume_target(self) -> ServedVolumes:
         return self._volume_target
+
+    @property
+    def use_servers(self) -> QemuUseServers:
+        return self._use_servers
 
     @property
     def statistics(self) -> LinuxBlockStatistics:

@@ -28,10 +28,16 @@ from vastskyd.model.state.reported_state import (
     VolumeCondition,
     VolumeStatus,
 )
+from vastskyd.model.state.use_state import UseCondition, UseSpec, UseStatus
 
 STALLED = "stalled"
 DEGRADED = "degraded"
 REBUILDING = "rebuilding"
+_USE_STATES = {
+    UseCondition.ATTACHING: "assembling",
+    UseCondition.WAITING: STALLED,
+    UseCondition.GONE: "detaching",
+}
 
 
 def local_volumes(
@@ -39,11 +45,32 @@ def local_volumes(
 ) -> tuple[LocalVolume, ...]:
     """Returns the volumes attached to this head, in the state that its kernel reports."""
     statuses = {status.id: status for status in report.volumes}
-    return tuple(
-        _local(spec, statuses.get(spec.id), connected=connected)
-        for spec in sorted(document.volumes, key=lambda spec: spec.name)
+    found = {
+        spec.id: _local(spec, statuses.get(spec.id), connected=connected)
+        for spec in document.volumes
         if spec.exposed  # others are attached for a repair only
         and not spec.name.startswith(RESTORE_PREFIX)
+    }
+    uses = {(status.volume, status.number): status for status in report.uses}
+    shared = (
+        _local_use(spec, uses.get((spec.volume, spec.number)), found.get(spec.volume))
+        for spec in document.uses
+    )
+    own = (found[spec.id] for spec in document.volumes if spec.id in found and not spec.shared)
+    return tuple(sorted((*own, *shared), key=lambda volume: volume.name))
+
+
+def _local_use(spec: UseSpec, status: UseStatus | None, on_head: LocalVolume | None) -> LocalVolume:
+    """`on_head` is the volume's state if this host is its head."""
+    condition = UseCondition.ATTACHING if status is None else status.condition
+    state, message = _USE_STATES.get(condition, condition.value), status.message if status else ""
+    if condition is UseCondition.ACTIVE and on_head is not None:
+        return msgspec.structs.replace(on_head, shared=True)
+    if condition is UseCondition.WAITING:
+        message = f"its I/O waits for head {spec.head}" + (f": {message}" if message else "")
+    device = volume_device(spec.name)
+    return LocalVolume(
+        id=spec.volume, name=spec.name, device=device, state=state, message=message, shared=True
     )
 
 

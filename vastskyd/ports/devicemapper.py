@@ -5,7 +5,7 @@ from typing import Protocol
 
 import msgspec
 
-from vastskyd.model.device_names import ChangeName, LegName, MirrorName
+from vastskyd.model.device_names import ChangeName, MirrorName, MultipathName
 
 
 class LinearTarget(msgspec.Struct, frozen=True):
@@ -106,23 +106,23 @@ class DeviceMapper(Protocol):
         """Activates the device with exactly this table, and returns its path /dev/dm-N. A different
         table is replaced. Unless it is `public`, udev does not probe the device."""
 
-    async def ensure_leg(self, name: LegName, paths: tuple[str, ...], size_bytes: int) -> str:
+    async def ensure_leg(self, name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
         """Creates the leg's multipath device over one or more `paths`, and returns its path
         /dev/dm-N. It queues I/O when all paths fail. If the paths have changed, its table is
         replaced and queued I/O resumes on the new paths."""
 
-    async def leg_status(self, name: LegName) -> MultipathStatus:
+    async def leg_status(self, name: MultipathName) -> MultipathStatus:
         """Returns the state of the leg's paths, without waiting for queued I/O. Raises
         NotFoundError if there is no such device."""
 
-    async def stop_queueing(self, name: LegName) -> None:
+    async def stop_queueing(self, name: MultipathName) -> None:
         """Fails queued I/O now, and new I/O while no path works (fail_if_no_path). ensure_leg turns
         queueing on again."""
 
-    async def hold_leg(self, name: LegName) -> None:
+    async def hold_leg(self, name: MultipathName) -> None:
         """Fails all paths of the leg, so that its I/O is queued. It does not wait for I/O."""
 
-    async def retry_leg(self, name: LegName) -> None:
+    async def retry_leg(self, name: MultipathName) -> None:
         """Reinstates failed paths and retries queued I/O."""
 
     async def ensure_mirror(self, name: MirrorName, table: MirrorTable) -> None:
@@ -164,10 +164,14 @@ class DeviceMapper(Protocol):
     async def replace_with_error(self, name: str) -> None:
         """Fails all future I/O of the device. Used for an open device that must be removed."""
 
+    async def flush(self, name: str) -> bool:
+        """Waits for the device's I/O in flight, and then flushes it. Returns False if the flush
+        fails. Raises LateError while the I/O is held."""
+
     async def end_writers(self, name: str) -> tuple[str, ...]:
-        """Kills all processes that write to the device or to a file system on it. When it returns,
-        none of them can see a write's result. Returns their descriptions, such as "fio (pid
-        812)"."""
+        """Kills all processes that write to the device, to a device above it, or to a file system
+        on either. When it returns, none of them can see a write's result. Returns their
+        descriptions, such as "fio (pid 812)"."""
 
     async def rename(self, name: str, new_name: str) -> None:
         """Renames a volume's device online, and waits until the new name can be opened."""

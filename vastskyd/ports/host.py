@@ -7,6 +7,7 @@ from vastskyd.ports.devicemapper import DeviceMapper
 from vastskyd.ports.md import Md
 from vastskyd.ports.thin_pools import ThinPools
 from vastskyd.ports.transport import Initiator
+from vastskyd.ports.use_servers import UseServers
 from vastskyd.ports.volume_target import VolumeTarget
 
 
@@ -27,6 +28,9 @@ class Kernel(Protocol):
 
     @property
     def volume_target(self) -> VolumeTarget: ...
+
+    @property
+    def use_servers(self) -> UseServers: ...
 
     @property
     def statistics(self) -> BlockStatistics: ...

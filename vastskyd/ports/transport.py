@@ -27,6 +27,8 @@ class LegPath(msgspec.Struct, frozen=True):
     name: PathName
     alive: bool
     transport: Transport = Transport.NBD
+    size_bytes: int = 0
+    """Set only for the connection of a shared volume's use."""
 
 
 class Initiator(Protocol):
@@ -49,7 +51,7 @@ class Initiator(Protocol):
         timeout_s: int = REQUEST_TIMEOUT_S,
     ) -> str:
         """Connects to the extent over this network, and returns the block device. The connection is
-        closed when a request is not answered within `timeout_s`.
+        closed when a request is not answered within `timeout_s`, unless that is 0.
 
         Raises UnreachableError if nobody answers in time, NotFoundError if the server does not
         (yet) have the export, and DeniedError if it refuses this host. With TLS the server's
@@ -87,6 +89,8 @@ class ExportServer(msgspec.Struct, frozen=True):
     port: int
     addresses: tuple[str, ...]
     encryption: Encryption
+    client: NodeId | None = None
+    """The host whose certificate is accepted, if it is not `head`."""
 
 
 class Runner(Protocol):

@@ -39,10 +39,17 @@ from vastskyd.head.planning.observed import (
     ObservedSegment,
     kernel_name,
 )
-from vastskyd.head.planning.pools import first_bytes, plain_bytes, plan_pool, pool_table, report_of
+from vastskyd.head.planning.pools import (
+    first_bytes,
+    plain_bytes,
+    plan_pool,
+    pool_table,
+    report_of,
+    volume_names,
+)
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.cluster.records import LegState
-from vastskyd.model.device_names import LegName, VolumeDeviceName, volume_dm_name
+from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
@@ -103,7 +110,8 @@ def plan_volume(
     `failures` and `awaited` are as in Draft. `users` had the device open when a detach was last
     tried.
     """
-    if observed.epochs(spec.id) - {spec.epoch}:
+    device = observed.volumes.get(spec.id)
+    if observed.epochs(spec.id) - {spec.epoch} or (device and device.is_base != spec.shared):
         actions = plan_teardown(spec.id, observed, failures, force=True)
         message = "the devices of an older attachment are being removed"
         return Plan(actions, _status(spec, (), VolumeCondition.ASSEMBLING, message))
@@ -375,10 +383,10 @@ def _expose(draft: Draft, segments: list[ObservedSegment]) -> None:
 def _map(draft: Draft, parts: tuple[LinearTarget, ...]) -> None:
     """Plans the device of a volume that is mapped directly onto its segments."""
     spec, observed = draft.spec, draft.observed
-    name, seen = VolumeDeviceName(spec.id, spec.epoch), observed.volumes.get(spec.id)
+    (name, dm_name), seen = volume_names(spec), observed.volumes.get(spec.id)
     if seen is None or not seen.usable:
-        draft.actions.append(MapVolume(name, volume_dm_name(spec.name), parts))
-    elif seen.dm_name != volume_dm_name(spec.name) and not seen.broken_off:
-        draft.actions.append(RenameVolume(seen.dm_name, volume_dm_name(spec.name)))
+        draft.actions.append(MapVolume(name, dm_name, parts))
+    elif seen.dm_name != dm_name and not seen.broken_off:
+        draft.actions.append(RenameVolume(seen.dm_name, dm_name))
     elif seen.below and set(seen.below) != {kernel_name(part.device) for part in parts}:
-        draft.actions.append(MoveVolume(name, volume_dm_name(spec.name), parts))
+        draft.actions.append(MoveVolume(name, dm_name, parts))

@@ -8,7 +8,7 @@ import msgspec
 
 from vastskyd.model.cluster.parity import array_number, split_array_number
 from vastskyd.model.cluster.records import LegState, Transport
-from vastskyd.model.device_names import ChangeName, LegName, MirrorName, PoolName
+from vastskyd.model.device_names import ChangeName, LegName, MirrorName, PoolName, UseName, is_base
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import SegmentSpec
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, SegmentStatus
@@ -50,9 +50,36 @@ class ObservedVolume(msgspec.Struct, frozen=True):
     suspended: bool = False
 
     @property
+    def is_base(self) -> bool:
+        """Whether it is the hidden device of a shared volume."""
+        return is_base(self.dm_name)
+
+    @property
     def usable(self) -> bool:
         """Whether programs use the volume, or can open it under its name."""
         return self.named or self.open_count > 0 or self.broken_off
+
+
+class ObservedLink(msgspec.Struct, frozen=True):
+    """A use's multipath device. `path` is a kernel name; it is empty if all I/O fails."""
+
+    device: str
+    path: str
+    failed: bool
+    queues_io: bool
+    size_bytes: int
+
+    def uses(self, device: str) -> bool:
+        return self.path == kernel_name(device)
+
+
+class ObservedUse(msgspec.Struct, frozen=True):
+    """The devices and connections of a shared volume on a host that uses it."""
+
+    name: UseName
+    top: ObservedVolume | None = None
+    link: ObservedLink | None = None
+    paths: tuple[LegPath, ...] = ()
 
 
 class ObservedMirror(msgspec.Struct, frozen=True):
@@ -120,6 +147,7 @@ class ObservedDevices:
     names. Those on top come first."""
     snapshot_devices: Mapping[str, str] = field(default_factory=dict)
     """The device file of each name in `snapshots`."""
+    uses: Mapping[UseName, ObservedUse] = field(default_factory=dict)
 
     def volume_ids(self) -> tuple[VolumeId, ...]:
         """Returns all volumes that have any device here, in a fixed order."""
@@ -127,6 +155,11 @@ class ObservedDevices:
         ids |= {volume for volume, _ in (*self.arrays, *self.mirrors, *self.copies)}
         ids |= {*self.volumes, *self.pools, *self.snapshots, *self.clone_sources}
         return tuple(sorted(ids))
+
+    def use_of(self, base: ObservedVolume) -> UseName | None:
+        """Returns the use whose link has this base as its path."""
+        links = ((name, use.link) for name, use in self.uses.items())
+        return next((name for name, link in links if link and link.uses(base.device)), None)
 
     def leg(self, extent: ExtentId, epoch: int) -> ObservedLeg | None:
         """Returns the extent's leg, unless it is of another epoch."""

@@ -31,6 +31,7 @@ from vastskyd.model.cluster.pools import (
     StepKind,
 )
 from vastskyd.model.device_names import (
+    BaseName,
     PoolName,
     SnapshotDeviceName,
     SourceName,
@@ -43,6 +44,13 @@ from vastskyd.model.state.desired_state import PoolSpec, SnapshotSpec, VolumeSpe
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import PoolStatus, PoolTable
+
+
+def volume_names(spec: VolumeSpec) -> tuple[VolumeDeviceName, str]:
+    """Returns the identity and the device-mapper name of the volume's device."""
+    if spec.shared:
+        return (base := BaseName(spec.id, spec.epoch)), base.dm_name()
+    return VolumeDeviceName(spec.id, spec.epoch), volume_dm_name(spec.name)
 
 
 def pool_table(spec: VolumeSpec, devices: tuple[str, ...]) -> PoolTable:
@@ -134,15 +142,13 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
     """Plans the volume's device, the pool's next steps, and then the devices of snapshots. A
     missing volume device is created after the steps, because nobody may write before them."""
     spec, volume = draft.spec, draft.observed.volumes.get(draft.spec.id)
-    dm_name = volume_dm_name(spec.name)
+    name, dm_name = volume_names(spec)
     steps, size_bytes = _pending_steps(pool, seen), spec.size_bytes
     # A snapshot has the size at its request, so the volume must not grow before it is created.
     is_origin = any(step.kind is StepKind.SNAPSHOT and step.device == pool.device for step in steps)
     if volume is not None and is_origin:
         size_bytes = volume.size_bytes
-    mapped = MapThinVolume(
-        VolumeDeviceName(spec.id, spec.epoch), dm_name, seen.name, pool.device, size_bytes
-    )
+    mapped = MapThinVolume(name, dm_name, seen.name, pool.device, size_bytes)
     if (volume is not None and volume.broken_off) or plan_removal(draft, pool):
         return
     if volume is not None and volume.dm_name != dm_name:

@@ -23,10 +23,12 @@ from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
+    ObservedVolume,
     kernel_name,
     member_state,
     needed_members,
 )
+from vastskyd.head.planning.use_actions import FailBase, FailLink, ReleaseBase
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.ports.md import MdArray, MemberState
 
@@ -50,6 +52,8 @@ def plan_teardown(
     released = _fail_io(volume, observed) if force else []
     if snapshots := observed.snapshots.get(volume):
         return (*released, *(UnmapVolume(name, force) for name in snapshots.values()))
+    if seen is not None and seen.is_base:
+        return (*released, *_remove_base(seen, observed, force=force))
     if seen is not None and not seen.broken_off:
         return (*released, UnmapVolume(seen.dm_name, force))
     if not force and (stalled := _stalled_parity(volume, observed, failures)):
@@ -81,6 +85,18 @@ def plan_teardown(
     return ()
 
 
+def _remove_base(
+    base: ObservedVolume, observed: ObservedDevices, *, force: bool
+) -> tuple[DeviceAction, ...]:
+    """The head's own use survives only an orderly removal: it may have unflushed writes."""
+    use = observed.use_of(base)
+    if force:
+        return (*(() if use is None else (FailLink(use.link()),)), FailBase(base.dm_name))
+    if use is None:
+        return (UnmapVolume(base.dm_name, force=False),)
+    return (ReleaseBase(base.dm_name, use.link()),)
+
+
 def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     """Returns the actions that fail the volume's I/O, without acknowledging any of it."""
     legs = [leg for leg in observed.legs.values() if leg.name.volume == volume]
@@ -88,6 +104,8 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     copies = [copy for (owner, _), copy in sorted(observed.copies.items()) if owner == volume]
     # First of all, so that remote clients get neither false successes nor I/O errors.
     released: list[DeviceAction] = [DisconnectInitiators(volume)] if seen is not None else []
+    if seen is not None and seen.is_base:
+        released = [EndWriters(seen.dm_name)]  # among them its export servers
     # Working legs fail first. Otherwise md would continue with them alone and acknowledge writes of
     # an attachment that has ended. Writes that they already accepted still wait for the other legs.
     # When those fail, md acknowledges these writes, so the writers are killed before that.

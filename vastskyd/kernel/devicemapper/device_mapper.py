@@ -6,6 +6,7 @@ Nothing is cached: every call queries the kernel.
 import asyncio
 import contextlib
 import errno
+import os
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -19,7 +20,10 @@ from vastskyd.model.device_names import (
     UUID_PREFIX,
     ChangeName,
     LegName,
+    LinkName,
     MirrorName,
+    MultipathName,
+    UseName,
     name_when_abandoned,
 )
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
@@ -61,24 +65,24 @@ class LinuxDeviceMapper:
     ) -> str:
         act = partial(_ensure_linear, name, uuid, targets, public=public)
         device = await self.change(name, "set up", act)
-        if public:
+        if public and links.has(name):
             await links.wait(name, device, uuid)
         return device
 
-    async def ensure_leg(self, name: LegName, paths: tuple[str, ...], size_bytes: int) -> str:
+    async def ensure_leg(self, name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
         act = partial(_ensure_leg, name, paths, size_bytes)
         return await self.change(name.dm_name(), "set up", act)
 
-    async def leg_status(self, name: LegName) -> MultipathStatus:
+    async def leg_status(self, name: MultipathName) -> MultipathStatus:
         return await self.ask(f"status of {name.dm_name()}", partial(_leg_status, name))
 
-    async def stop_queueing(self, name: LegName) -> None:
+    async def stop_queueing(self, name: MultipathName) -> None:
         await self.change(name.dm_name(), "release", partial(_release_leg, name))
 
-    async def hold_leg(self, name: LegName) -> None:
+    async def hold_leg(self, name: MultipathName) -> None:
         await self.change(name.dm_name(), "hold", partial(_set_paths, name, PathCondition.FAILED))
 
-    async def retry_leg(self, name: LegName) -> None:
+    async def retry_leg(self, name: MultipathName) -> None:
         await self.change(name.dm_name(), "retry", partial(_set_paths, name, PathCondition.ACTIVE))
 
     async def ensure_mirror(self, name: MirrorName, table: MirrorTable) -> None:
@@ -112,6 +116,9 @@ class LinuxDeviceMapper:
 
     async def replace_with_error(self, name: str) -> None:
         await self.change(name, "replace with an error table", partial(_swap_for_error, name))
+
+    async def flush(self, name: str) -> bool:
+        return await self.change(name, "flush", partial(_flush, name))
 
     async def end_writers(self, name: str) -> tuple[str, ...]:
         what = f"kill the writers of {name}"
@@ -200,8 +207,9 @@ def _ensure_linear(name: str, uuid: str, targets: tuple[LinearTarget, ...], *, p
     table = tables.linear(
         tuple((sysfs.device_number(t.device), t.offset_bytes, t.length_bytes) for t in targets)
     )
-    device = active_table.ensure(name, uuid, table, ioctl.PUBLIC if public else ioctl.INTERNAL)
-    if public:
+    udev = ioctl.udev_flags(uuid) if public else ioctl.INTERNAL
+    device = active_table.ensure(name, uuid, table, udev)
+    if public and UseName.parse(uuid) is None:  # a use leaves that to the head
         _refuse_discards(device)
     return device
 
@@ -217,12 +225,12 @@ def _refuse_discards(device: str) -> None:
         sysfs.write_attribute(limit, "0")
 
 
-def _ensure_leg(name: LegName, paths: tuple[str, ...], size_bytes: int) -> str:
+def _ensure_leg(name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
     table = tables.leg(tuple(sysfs.device_number(path) for path in paths), size_bytes)
     return active_table.ensure(name.dm_name(), name.dm_uuid(), table, ioctl.INTERNAL)
 
 
-def _leg_status(name: LegName) -> MultipathStatus:
+def _leg_status(name: MultipathName) -> MultipathStatus:
     table = tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid()))
     return MultipathStatus(
         paths=tuple((sysfs.number_name(number), state) for number, state in _conditions(name)),
@@ -230,18 +238,18 @@ def _leg_status(name: LegName) -> MultipathStatus:
     )
 
 
-def _conditions(name: LegName) -> tuple[tuple[str, PathCondition], ...]:
+def _conditions(name: MultipathName) -> tuple[tuple[str, PathCondition], ...]:
     """Returns the condition of each of the leg's paths, by device number."""
     status = ioctl.call(Command.TABLE_STATUS, name.dm_name(), flags=Flag.NOFLUSH)
     return tables.read_leg_status(status.targets)
 
 
-def _release_leg(name: LegName) -> None:
+def _release_leg(name: MultipathName) -> None:
     if tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid())) is not None:
         _release(name.dm_name())
 
 
-def _set_paths(name: LegName, wanted: PathCondition) -> None:
+def _set_paths(name: MultipathName, wanted: PathCondition) -> None:
     active_table.own(name.dm_name(), name.dm_uuid())
     verb = "fail_path" if wanted is PathCondition.FAILED else "reinstate_path"
     for number, state in _conditions(name):
@@ -252,6 +260,31 @@ def _set_paths(name: LegName, wanted: PathCondition) -> None:
 def _swap_for_error(name: str) -> None:
     size_bytes = tables.size_bytes(active_table.read(name))
     active_table.swap(name, tables.error(size_bytes), ioctl.INTERNAL)
+
+
+def _flush(name: str) -> bool:
+    """Replacing the table with itself waits for the I/O in flight, and unlike a suspend cannot
+    leave the device suspended."""
+    answer, table = ioctl.call(Command.DEV_STATUS, name), active_table.read(name)
+    device = f"/dev/dm-{answer.minor}"
+    try:
+        active_table.swap(name, table, ioctl.udev_flags(answer.uuid))
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # thin_ctr in drivers/md/dm-thin.c: the pool has failed
+            raise
+        return False
+    if table[0].kind == "linear":
+        _refuse_discards(device)
+    descriptor = os.open(device, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        return False
+    finally:
+        os.close(descriptor)
+    return True
 
 
 def _end_writers(name: str) -> tuple[str, ...]:
@@ -292,7 +325,7 @@ def _remove(name: str) -> None:
     answer = ioctl.call(Command.DEV_STATUS, name)
     quiet = answer.open_count == 0 and bool(answer.flags & Flag.ACTIVE_PRESENT)
     if quiet:
-        if LegName.parse(answer.uuid) is not None:
+        if LegName.parse(answer.uuid) or LinkName.parse(answer.uuid):
             with contextlib.suppress(OSError):  # an error table: nothing is held
                 _release(name)
         ioctl.call(Command.DEV_SUSPEND, name, flags=Flag.SUSPEND | Flag.SKIP_LOCKFS)

@@ -14,7 +14,7 @@ from functools import cache
 import msgspec
 
 from vastskyd.kernel.ioctl import ioctl
-from vastskyd.model.device_names import SnapshotDeviceName, VolumeDeviceName
+from vastskyd.model.device_names import SnapshotDeviceName, UseName, VolumeDeviceName
 
 CONTROL = "/dev/mapper/control"
 
@@ -101,6 +101,8 @@ class Answer(msgspec.Struct, frozen=True):
 
 def udev_flags(uuid: str) -> UdevFlag:
     """Returns the udev flags for the device with this UUID."""
+    if UseName.parse(uuid) is not None:
+        return PUBLIC
     if VolumeDeviceName.parse(uuid) is not None:
         return PUBLIC
     return INTERNAL if SnapshotDeviceName.parse(uuid) is None else SNAPSHOT

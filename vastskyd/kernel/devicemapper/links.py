@@ -5,6 +5,7 @@ import os
 
 from vastskyd.model.device_names import (
     SnapshotDeviceName,
+    UseName,
     VolumeDeviceName,
     snapshot_dm_name,
     volume_device,
@@ -46,7 +47,7 @@ def is_made(name: str, device: str) -> bool:
 
 def _by_id(dm_uuid: str) -> tuple[str, ...]:
     """Returns the links that the udev rules derive from a volume's or snapshot's UUID."""
-    if (volume := VolumeDeviceName.parse(dm_uuid)) is not None:
+    if (volume := VolumeDeviceName.parse(dm_uuid) or UseName.parse(dm_uuid)) is not None:
         name = str(volume.volume)
     elif (snapshot := SnapshotDeviceName.parse(dm_uuid)) is not None:
         name = f"{snapshot.volume}@{snapshot.device}"

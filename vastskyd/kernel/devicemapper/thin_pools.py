@@ -31,7 +31,7 @@ from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.api.views import ChangedRange
 from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind
-from vastskyd.model.device_names import PoolName
+from vastskyd.model.device_names import LinkName, PoolName, is_base
 from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundError
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import (
@@ -179,7 +179,7 @@ class LinuxThinPools:
         after = await self._dm.ask(what, check)
         if after.size_bytes - after.used_bytes < 2 * (after.used_bytes - before.used_bytes):
             raise BusyError("the snapshot waits, because its pool is filling up")
-        return await freeze.freeze(place, sysfs.device_number(device))
+        return await freeze.freeze(place, sysfs.device_number(device), nested=not is_base(volume))
 
     async def delete_thin(self, name: PoolName, device: int) -> None:
         # Calls on the pool and on the volume may be blocked by the lack of the space that it frees.
@@ -242,8 +242,16 @@ def _origin(step: PoolStep, volume: str) -> tuple[str, str]:
     """Returns the device that the step will suspend and a mount point of it, or empty strings."""
     if not pool_steps.is_origin(step, volume):
         return "", ""
-    kernel_name = f"dm-{ioctl.call(Command.DEV_STATUS, volume).minor}"
+    kernel_name = _top_of(f"dm-{ioctl.call(Command.DEV_STATUS, volume).minor}")
     return f"/dev/{kernel_name}", next(iter(device_users.mounted_at(kernel_name)), "")
+
+
+def _top_of(kernel_name: str) -> str:
+    """Returns the device that this host's programs use. For a shared volume it is two levels up."""
+    for link in sysfs.names(sysfs.BLOCK / kernel_name / "holders"):
+        if LinkName.parse(sysfs.attribute(sysfs.BLOCK / link / "dm" / "uuid") or ""):
+            return next(iter(sysfs.names(sysfs.BLOCK / link / "holders")), kernel_name)
+    return kernel_name
 
 
 # --- thin metadata ----------------------------------------------------------------------------

@@ -43,7 +43,7 @@ def check_cache(context: PlanningContext, volume: Volume) -> None:
         raise ConflictError(
             f"volume {volume.name} cannot use write-back: {why}",
             hint="write-back needs layout raid1, two or more copies and transport nbd, and a volume"
-            " that is not served",
+            " that is neither served nor shared",
         )
     heads = () if volume.attachment is None else (volume.attachment.head,)
     _check_releases(context, (*heads, *volume.standby))

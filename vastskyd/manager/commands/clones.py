@@ -156,5 +156,6 @@ def _new_volume(
         sector_bytes=sector_bytes(context, source),
         transport=source.transport,
         cache=source.cache,
+        shared=source.shared,
         auto_legs=source.auto_legs and not copies,
     )

@@ -3,6 +3,7 @@
 from vastskyd.manager.commands.maintenance import resume_node
 from vastskyd.manager.commands.store_guards import belongs_to
 from vastskyd.manager.commands.stores import stop_drain
+from vastskyd.manager.commands.uses import cancel_shared_attach
 from vastskyd.manager.rules.attachment import begin_detach
 from vastskyd.manager.rules.backup_results import fail_task
 from vastskyd.manager.rules.deletion import drop_volume
@@ -12,6 +13,7 @@ from vastskyd.manager.rules.scrub import cancel_scrub
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import is_growing
 from vastskyd.manager.state.stores import store_of
+from vastskyd.manager.state.uses import has_devices
 from vastskyd.model.api.requests import CancelJob, ResumeNode
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
@@ -71,6 +73,8 @@ def cancel_job(context: PlanningContext, request: CancelJob) -> None:
         _cancel_create(context, volume)
     elif job.kind is JobKind.GROW:
         _cancel_growth(context, volume, job)
+    elif job.kind is JobKind.ATTACH and (job.node or has_devices(volume)):
+        cancel_shared_attach(context, volume, job)
     elif job.kind is JobKind.ATTACH:
         _cancel_attach(context, volume, job)
     elif job.kind is JobKind.SCRUB and volume.scrub is not None and volume.scrub.job == job.id:

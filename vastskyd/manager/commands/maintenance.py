@@ -64,6 +64,7 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
         until_back=request.until_back or request.shutting_down,
         boot_id="" if report is None else report.boot_id,
         released=is_released(context, node),
+        shutting_down=request.shutting_down,
     )
     context.records.put(msgspec.structs.replace(node, maintenance=plan))
     what = "is shutting down" if request.shutting_down else "is in maintenance"

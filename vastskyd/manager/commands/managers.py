@@ -4,6 +4,7 @@ import msgspec
 
 from vastskyd.manager.commands.copies import has_parity_volumes, older_release
 from vastskyd.manager.commands.service_checks import check_service_managers
+from vastskyd.manager.commands.uses import check_releases
 from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import SetManagers
@@ -23,6 +24,8 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     wanted = tuple(context.records.node(node).id for node in dict.fromkeys(request.managers))
     _check_set(context, cluster, wanted)
     check_service_managers(context, (node for node in wanted if node not in managers_of(cluster)))
+    if any(volume.shared for volume in context.records.volumes.values()):
+        check_releases(context, wanted)
     reported = [node for node in wanted if context.node_status[node].report is not None]
     older = [node for node in reported if not context.node_status[node].knows_parity]
     if older and has_parity_volumes(context):

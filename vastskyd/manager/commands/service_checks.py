@@ -4,6 +4,7 @@ import ipaddress
 from collections.abc import Iterable
 
 from vastskyd.manager.commands.copies import check_reported, older_release
+from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Volume
@@ -19,6 +20,7 @@ _FEATURE = "serving a mounted volume"
 def check_service_heads(context: PlanningContext, volume: Volume) -> None:
     """Raises ConflictError unless the volume's head and standby heads can run its services, and
     every manager can store its settings. Offline hosts are checked when they get the volume."""
+    check_not_shared_and_served(volume)
     if volume.serving is None or volume.serving.mount is None:
         return
     for head in _online_heads(context, volume):

@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.commands.mounts import check_kind
 from vastskyd.manager.commands.service_checks import checked_address
+from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import ServeVolume, StopServing
 from vastskyd.model.api.views import ServedAt
@@ -28,6 +29,7 @@ def serve_volume(context: PlanningContext, request: ServeVolume) -> ServedAt:
     volume = context.records.volume(request.volume)
     check_kind(volume, ServiceKind.ISCSI)
     serving = _changed(context, volume, request)
+    check_not_shared_and_served(msgspec.structs.replace(volume, serving=serving))
     if serving != volume.serving:
         context.records.put(msgspec.structs.replace(volume, serving=serving))
         names = ", ".join(serving.initiators)

@@ -24,6 +24,7 @@ from vastskyd.manager.commands import (
     store_creation,
     stores,
     transports,
+    uses,
     volumes,
 )
 from vastskyd.manager.rules import certificates
@@ -45,6 +46,8 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.AttachVolume: volumes.attach_volume,
         requests.DetachVolume: volumes.detach_volume,
         requests.FailoverVolume: volumes.failover_volume,
+        requests.MoveVolume: volumes.move_volume,
+        requests.SetShared: uses.set_shared,
         requests.ScrubVolume: volumes.scrub_volume,
         requests.SetStandby: volumes.set_standby,
         requests.GrowVolume: growth.grow_volume,

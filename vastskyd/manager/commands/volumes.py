@@ -17,11 +17,20 @@ from vastskyd.manager.commands.snapshots import (
     check_pools,
 )
 from vastskyd.manager.commands.transports import check_head, check_transport
+from vastskyd.manager.commands.uses import (
+    FEATURE,
+    add_user,
+    check_shared,
+    move_head,
+    not_shared,
+    remove_users,
+)
 from vastskyd.manager.rules.attachment import attach_on, detach, is_interrupted, next_standby
 from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
 from vastskyd.manager.rules.detached_repair import attach_for_use
 from vastskyd.manager.rules.pools import new_pool
 from vastskyd.manager.rules.scrub import begin_scrub
+from vastskyd.manager.rules.uses import end_attach_jobs
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.geometry import wanted_geometry
 from vastskyd.manager.state.leg_status import lacks_legs
@@ -29,12 +38,14 @@ from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.new_segments import new_segments, place_new, place_widest
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
 from vastskyd.manager.state.services import how_to_detach
+from vastskyd.manager.state.uses import live_uses, with_first_use
 from vastskyd.model.api.requests import (
     AttachVolume,
     CreateVolume,
     DeleteVolume,
     DetachVolume,
     FailoverVolume,
+    MoveVolume,
     ScrubVolume,
     SetStandby,
 )
@@ -102,7 +113,9 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         pool=pool,
         auto_legs=request.auto_legs,
         cache=request.cache or context.records.the_cluster().cache,
+        shared=request.shared,
     )
+    check_shared(context, volume)
     if request.cache is not None:  # the default falls back to write-through instead
         check_cache(context, volume)
     volume, segments = new_segments(context, volume, placed, metadata_bytes)
@@ -164,13 +177,20 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
 def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
     """Starts attaching the volume and returns the job. If its head is unreachable or only repairs
     it, the volume moves to the requested one."""
-    volume = context.records.volume(request.volume)
+    volume = with_first_use(context.records.volume(request.volume))
     head = context.records.node(request.head)
     if volume.state is not VolumeState.AVAILABLE:
         raise ConflictError(
             f"volume {volume.name} is still being created",
             hint="wait for its job, which `vastskyctl job list --running` shows",
         )
+    if request.also and not volume.shared:
+        raise not_shared(volume)
+    if live_uses(volume) and (on := volume.user_attachment()) is not None:
+        check_attachable(context, head, volume)
+        if (job := add_user(context, volume, on, head.id, also=request.also)) is not None:
+            return job
+        volume = context.records.volumes[volume.id]
     # They differ while another head only repairs the volume.
     attachment, current = volume.attachment, volume.user_attachment()
     unfenced = current is not None and current.state is AttachmentState.UNFENCED
@@ -221,6 +241,13 @@ def failover_volume(context: PlanningContext, request: FailoverVolume) -> Job:
     return attach_on(context, volume, head.id, "by an administrator's failover")
 
 
+def move_volume(context: PlanningContext, request: MoveVolume) -> Job:
+    volume = with_first_use(context.records.volume(request.volume))
+    head = context.records.node(request.head)
+    check_attachable(context, head, volume)
+    return move_head(context, volume, head.id)
+
+
 def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> None:
     if Role.HEAD not in head.roles:
         raise ConflictError(f"node {head.id} does not have the head role", hint=HEAD_ROLE_HINT)
@@ -231,6 +258,8 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
         check_raid456(context, head.id)
     if status.report is not None and not status.knows_pool_of(volume):
         raise older_release([head.id], f"the thin pool of volume {volume.name}")
+    if status.report is not None and volume.shared and not status.knows_sharing:
+        raise older_release([head.id], FEATURE)
     if status.report is not None and volume.cached and not status.knows_write_back:
         raise older_release([head.id], "write-back")
     if status.report is not None and not status.knows_layouts_of(volume):
@@ -273,13 +302,18 @@ def _ongoing_attach(
         again = msgspec.structs.replace(attachment, since_s=context.wall_s)
         context.records.put(msgspec.structs.replace(volume, attachment=again))
         return job
-    if not (head.online and is_interrupted(context, volume)):
+    if volume.shared:
+        end_attach_jobs(context, volume)
+    elif not (head.online and is_interrupted(context, volume)):
         context.end_job(job, f"volume {volume.name} is attached already")
     return context.records.jobs[job.id]
 
 
 def detach_volume(context: PlanningContext, request: DetachVolume) -> Job:
     volume = context.records.volume(request.volume)
+    if live_uses(volume):
+        node = context.records.node(request.head).id if request.head else None
+        return remove_users(context, volume, node)
     if request.head:
         head, attachment = context.records.node(request.head).id, volume.user_attachment()
         if attachment is None or attachment.head != head:

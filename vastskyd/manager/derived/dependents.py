@@ -18,6 +18,7 @@ from vastskyd.model.cluster.records import (
     Node,
     Volume,
 )
+from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Record
 
@@ -84,6 +85,8 @@ class Dependents:
             self.nodes.add(node)
             for volume in self._records.indexes.attached_on.get(node, ()):
                 self._add_storage_hosts(self._records.volumes[volume])
+                self.nodes |= {use.node for use in self._records.volumes[volume].uses}
+            self.add_volumes(self._records.indexes.used_on.get(node, ()))
             for store in self._records.indexes.store_parts:
                 self._add_gateways(store)
             for disk in self._records.disks_of(node):
@@ -122,6 +125,8 @@ class Dependents:
                 and _of_part(old) != _of_part(new)
             ):
                 self._add_gateways(part.store)
+        before, after = _of_uses(old), _of_uses(new)
+        self.nodes |= {node for node in {*before, *after} if before.get(node) != after.get(node)}
         if _of_volume(old) == _of_volume(new):
             return
         for volume in (old, new):
@@ -192,6 +197,20 @@ def _of_extent(record: Record | None) -> object:
 def _of_part(record: Record | None) -> object:
     """Returns what the other gateways of an object store know of the volume."""
     return (record.serving, record.store, head_of(record)) if isinstance(record, Volume) else None
+
+
+def _of_uses(record: Record | None) -> dict[NodeId, object]:
+    """Returns what each user of a shared volume knows of it."""
+    if not isinstance(record, Volume) or not record.uses:
+        return {}
+    on = record.attachment
+    head = on and (on.head, on.mending, on.state is AttachmentState.ATTACHED)
+    common = (record.name, record.size_bytes, record.epoch, record.sector_bytes, head)
+    return {
+        use.node: (use.number, use.state is UseState.DETACHING, common)
+        for use in record.uses
+        if use.has_access
+    }
 
 
 def _of_volume(record: Record | None) -> object:

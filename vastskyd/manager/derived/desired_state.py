@@ -1,6 +1,7 @@
 """Builds the disk, extent and volume specs of desired states."""
 
 from vastskyd.manager.derived.health import smart_warnings
+from vastskyd.manager.derived.uses import user_specs
 from vastskyd.manager.rules.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.migration import leg_to_drop
 from vastskyd.manager.rules.redundancy import is_condemned
@@ -302,6 +303,8 @@ def volume_spec(
         serving=_serving(context, head, volume),
         pool=_pool_spec(context, volume),
         objects=None if attachment.mending else object_service(context.records, volume),
+        shared=volume.shared,
+        users=user_specs(context, volume, head.id) if volume.uses else (),
     )
 
 

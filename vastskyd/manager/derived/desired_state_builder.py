@@ -17,6 +17,7 @@ from vastskyd.manager.derived.desired_state import (
     extent_spec,
     volume_spec,
 )
+from vastskyd.manager.derived.uses import use_specs
 from vastskyd.manager.rules.redundancy import admitted_rebuilds
 from vastskyd.manager.rules.scrub import admitted_scrubs
 from vastskyd.manager.state.context import PlanningContext
@@ -122,6 +123,7 @@ class DesiredStateBuilder:
                 volumes=volumes,
                 sync_rate_min_kib_s=context.policy.sync_rate_min_kib_s,
                 sync_rate_max_kib_s=context.policy.sync_rate_max_kib_s,
+                uses=use_specs(context, node.id),
             ),
             BackupsDesiredState(runs=tuple(sorted(runs, key=lambda run: run.id))),
         )

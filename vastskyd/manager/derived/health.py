@@ -20,6 +20,7 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.manager.state.pool_growth import stall_note
 from vastskyd.manager.state.pools import pool_report
+from vastskyd.manager.state.uses import stalled_users
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.cluster.records import (
     SERVING,
@@ -84,6 +85,8 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
         _segment_health(context, volume, segment, statuses) for segment in required_segments(volume)
     ]
     found.append(_pool_health(context, volume))
+    if stalled := stalled_users(context, volume):
+        found.append((Health.STALLED, stalled))
     worst, why = max(found, key=lambda each: _ORDER.index(each[0]), default=(Health.REDUNDANT, ""))
     if worst is Health.REDUNDANT and _may_be_behind(volume):
         worst = Health.UNKNOWN

@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from vastskyd.manager.derived.backup_progress import missing_head, queue_note, run_progress
+from vastskyd.manager.derived.uses import shared_job_progress
 from vastskyd.manager.rules.attachment import is_interrupted
 from vastskyd.manager.rules.attachment_states import awaited_source, fenced_legs
 from vastskyd.manager.rules.backup_tasks import own_volume
@@ -232,6 +233,8 @@ def _grow(context: PlanningContext, job: Job, volume: Volume) -> Progress:
 
 
 def _attach_or_detach(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    if volume.uses and (message := shared_job_progress(context, job, volume)):
+        return 0, message
     on = volume.attachment
     is_fencing = on is not None and on.state is AttachmentState.FENCING
     if on and is_fencing and (source := awaited_source(context, volume, on.epoch)):

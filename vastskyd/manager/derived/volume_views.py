@@ -12,6 +12,7 @@ from vastskyd.manager.derived.fault_tolerance import (
 )
 from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.service_views import service_view
+from vastskyd.manager.derived.uses import user_views
 from vastskyd.manager.rules.copy_changes import change_note
 from vastskyd.manager.state.backups import volumes_with_plans
 from vastskyd.manager.state.clones import is_on_source, is_pending, pending_obstacle
@@ -20,6 +21,7 @@ from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.sector_sizes import sector_bytes
+from vastskyd.manager.state.uses import live_uses
 from vastskyd.model.api.paging import later_keys, page_in_order
 from vastskyd.model.api.requests import CountVolumes, ListVolumes, VolumeOrder
 from vastskyd.model.api.views import (
@@ -183,9 +185,10 @@ def _attached(context: PlanningContext, head: str = "") -> set[VolumeId]:
     there = context.records.indexes.attached_on
     found: set[VolumeId] = set()
     found.update(*(volumes for node, volumes in there.items() if head in ("", node)))
+    found.update(context.records.indexes.used_on.get(NodeId(head), ()))
     for volume in context.volumes_to_show():
         on = volume.user_attachment()
-        if on is not None and head in ("", on.head):
+        if on is not None and head in ("", on.head, *(use.node for use in live_uses(volume))):
             found.add(volume.id)
         else:
             found.discard(volume.id)
@@ -233,6 +236,8 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         transport=volume.transport,
         cache=volume.cache,
         cache_note=cache_note(context, volume, statuses),
+        shared=volume.shared,
+        users=user_views(context, volume),
         initiators=() if volume.serving is None else volume.serving.initiators,
         thin=is_thin(volume),
         snapshots=() if brief else _snapshot_views(volume),

@@ -14,6 +14,8 @@ from vastskyd.model.cluster.serving import Share
 from vastskyd.model.cluster.volume_settings import VolumeSettings, settings_of
 from vastskyd.model.protocol.host_inventory import StackInventory
 
+_USES_UNKNOWN = 1000
+
 _Checked = tuple[Share, tuple[str, ...]]
 """A share's settings, and notes for the user."""
 
@@ -37,6 +39,8 @@ def with_settings(
         volume = msgspec.structs.replace(volume, auto_legs=False)
     # A disk omits settings that do not fit, and so does a host of an older release.
     was_omitted = any(f.record.set_revision > revision for f in found if f.record.segment == 0)
+    if volume.last_use:  # later uses may exist on hosts that were not found
+        volume = msgspec.structs.replace(volume, last_use=volume.last_use + _USES_UNKNOWN)
     if volume.store is not None:
         store, notes = confirmed_access(
             volume.store,

@@ -190,6 +190,8 @@ class _Rebuilding:
             has_missing_disk=not legs or any(self._is_unseen(leg.extent) for leg in legs),
         )
         self._notes += notes
+        for use in volume.uses:
+            self._hosts.put_unseen(use.node, Role.HEAD)
         self._transaction.put(volume)
 
     def _without_unready(

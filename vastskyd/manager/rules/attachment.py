@@ -5,6 +5,7 @@ import msgspec
 from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import has_rebooted, volume_status
+from vastskyd.manager.state.uses import after_fencing, staying_users
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import (
     HEAD_HAS_VOLUME,
@@ -73,6 +74,8 @@ def begin_attachment(
     volume = with_unclean_head(context, volume)
     if last is not None:
         volume = _lost_by(volume, last)
+    if volume.shared and (old := volume.attachment) and last and old.state in HEAD_HAS_VOLUME:
+        volume = after_fencing(volume, last, head)
     context.records.put(msgspec.structs.replace(volume, epoch=epoch, attachment=attachment))
 
 
@@ -193,9 +196,10 @@ def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
 
 
 def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
-    """Returns the first of the volume's standby heads that is online and can serve it, or None."""
+    """Returns the first of the volume's standby heads that is online and can serve it, or None.
+    The users of a shared volume come first."""
     current = None if volume.attachment is None else volume.attachment.head
-    for head in volume.standby:
+    for head in (*staying_users(volume), *volume.standby):
         status = context.node_status[head]
         known = context.records.nodes.get(head)
         if known is None or known.maintenance is not None:
@@ -217,6 +221,8 @@ def fail_over(context: PlanningContext) -> None:
         if attachment.state is AttachmentState.UNFENCED:
             continue
         if attachment.state is AttachmentState.DETACHING and attachment.then is None:
+            continue
+        if volume.uses and not staying_users(volume):
             continue
         away_s = context.node_status[attachment.head].unreachable_s(context.monotonic_s)
         patience_s = failover_delay_s(context, attachment.head)

@@ -13,6 +13,7 @@ from vastskyd.manager.rules.attachment import (
     with_unclean_head,
 )
 from vastskyd.manager.rules.detached_repair import finish_detach
+from vastskyd.manager.rules.hand_over import continue_hand_over, fall_back, refuse_hand_over
 from vastskyd.manager.rules.maintenance import keep_in_use
 from vastskyd.manager.state.absences import is_restarting
 from vastskyd.manager.state.backups import has_readers, readers_of
@@ -25,6 +26,7 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.node_status import volume_error
+from vastskyd.manager.state.uses import has_devices, knows_refusals
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
@@ -313,7 +315,9 @@ def _fail_late_attach(
         message = f"volume {volume.name} was not attached: {why}"
         error = volume_error(volume, attachment, status, message)
         context.fail_job(job, from_code(cause.code, message, cause.hint) if cause else error)
-        if not volume.standby:  # with standby heads, the attach is retried until it succeeds
+        if has_devices(volume):
+            fall_back(context, volume, attachment)
+        elif not volume.standby:  # with standby heads, the attach is retried until it succeeds
             begin_detach(context, volume, attachment)
         context.event(Severity.ERROR, "attach-failed", volume.id, f"volume {volume.name}: {why}")
 
@@ -348,7 +352,8 @@ def _attaching(context: PlanningContext, volume: Volume, attachment: Attachment)
         if not attachment.mending:  # `begin_detach` sets it again
             attachment = msgspec.structs.replace(attachment, boot_id="")
         _with_state(context, clean, attachment, AttachmentState.ATTACHED)
-        for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
+        for job in () if volume.shared else jobs:  # that also waits for its users (uses.py)
             context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
         _announce(context, volume, attachment)
         return
@@ -373,7 +378,8 @@ def _attached(context: PlanningContext, volume: Volume, attachment: Attachment) 
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         status = volume_status(context, volume)
         if not is_interrupted(context, volume):
-            context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
+            if not volume.shared:
+                context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
         elif _has_waited_too_long(context, job, attachment, status):
             why = (status and status.message) or "its head has not assembled it yet"
             message = f"volume {volume.name} is not available on {attachment.head}: {why}"
@@ -398,6 +404,8 @@ def _detaching(context: PlanningContext, volume: Volume, attachment: Attachment)
         users = "; ".join(status.users) or "it is open"
         keeping = msgspec.structs.replace(attachment, then=None)
         _with_state(context, volume, keeping, AttachmentState.ATTACHED)
+        if is_moving and volume.shared:
+            refuse_hand_over(context, volume, users)
         if not jobs:
             keep_in_use(context, volume, users)
         for job in jobs:
@@ -417,20 +425,22 @@ def refuse_detaches(context: PlanningContext) -> None:
             continue
         volume = context.records.volumes.get(VolumeId(job.subject))
         attachment = None if volume is None else volume.attachment
-        if attachment is None or attachment.state not in _KEPT:
+        if volume is None or attachment is None or attachment.state not in _KEPT:
             continue
         node_status = context.node_status[attachment.head]
         status = node_status.volumes.get(VolumeId(job.subject))
         is_active = status is not None and status.condition is VolumeCondition.ACTIVE
-        if (
-            (node_status.current and is_active)
-            or not node_status.online
-            or context.job_waited_s(job, "refusal") >= context.policy.attach_timeout_s
-        ):
+        is_known = (node_status.current and is_active) or not node_status.online
+        if (is_known and knows_refusals(context, volume)) or context.job_waited_s(
+            job, "refusal"
+        ) >= context.policy.attach_timeout_s:
             context.fail_job(job, BusyError(job.message))
 
 
 def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
+    if volume.shared and attachment.then is not None:
+        continue_hand_over(context, volume, attachment)
+        return
     context.records.put(
         msgspec.structs.replace(with_unclean_head(context, volume), attachment=None)
     )

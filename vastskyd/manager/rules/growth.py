@@ -26,6 +26,7 @@ from vastskyd.manager.state.pools import (
     pool_report,
 )
 from vastskyd.manager.state.sector_sizes import place_replacement
+from vastskyd.manager.state.uses import have_size
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
@@ -221,4 +222,6 @@ def _has_new_size(context: PlanningContext, volume: Volume) -> bool:
     if attachment is None or attachment.state is not AttachmentState.ATTACHED:
         return attachment is None
     status = volume_status(context, volume)
-    return status is not None and status.size_bytes >= volume.size_bytes
+    return (
+        status is not None and status.size_bytes >= volume.size_bytes and have_size(context, volume)
+    )

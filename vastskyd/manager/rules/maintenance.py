@@ -78,15 +78,24 @@ def _move_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> No
             or volume.id in plan.stays
         ):
             continue
-        if (head := next_standby(context, volume)) is not None:
+        if (head := next_standby(context, volume)) is None:
+            continue
+        if not volume.shared:
             begin_detach(context, volume, attachment, then=head)
+        elif volume.move_to is None and not plan.shutting_down:
+            context.records.put(msgspec.structs.replace(volume, move_to=head))
 
 
 def keep_in_use(context: PlanningContext, volume: Volume, users: str) -> None:
     """Records that the volume is in use and cannot move, so that the move is not retried."""
-    node = None if volume.attachment is None else context.records.nodes.get(volume.attachment.head)
+    if volume.attachment is not None:
+        keep_on(context, volume.attachment.head, volume, users)
+
+
+def keep_on(context: PlanningContext, head: NodeId, volume: Volume, why: str) -> None:
+    node = context.records.nodes.get(head)
     if node is not None and node.maintenance is not None:
-        stays = {**node.maintenance.stays, volume.id: users}
+        stays = {**node.maintenance.stays, volume.id: why}
         _put(context, node, msgspec.structs.replace(node.maintenance, stays=stays))
 
 

@@ -21,6 +21,7 @@ from vastskyd.manager.rules.disk_retirement import (
 from vastskyd.manager.rules.migration import legs_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
+from vastskyd.manager.state.uses import use_on
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, Disk, LegState, Node, Severity, Volume
 from vastskyd.model.errors import ConflictError
@@ -56,6 +57,7 @@ def remove(context: PlanningContext, node: Node) -> None:
 
 def _check_empty(context: PlanningContext, node: NodeId, disks: list[Disk]) -> None:
     volumes = _attached_on(context, node)
+    volumes += [v for v in context.records.volumes.values() if use_on(v, node) and v not in volumes]
     if not disks and not volumes:
         return
     wait = _removal_hint(context, node)

@@ -21,6 +21,7 @@ from vastskyd.manager.rules.disk_discovery import follow_candidates
 from vastskyd.manager.rules.disk_retirement import follow_retirements
 from vastskyd.manager.rules.disks import follow_disks, follow_extents, follow_moved_disks
 from vastskyd.manager.rules.growth import grow_volumes
+from vastskyd.manager.rules.hand_over import begin_hand_overs
 from vastskyd.manager.rules.layout_changes import change_layouts, follow_layout_changes
 from vastskyd.manager.rules.maintenance import follow_maintenance
 from vastskyd.manager.rules.managers import finish_manager_changes
@@ -34,6 +35,7 @@ from vastskyd.manager.rules.shares import attach_new_service, follow_shares
 from vastskyd.manager.rules.snapshot_schedule import make_due_snapshots
 from vastskyd.manager.rules.stores import follow_stores
 from vastskyd.manager.rules.transport_changes import change_transports
+from vastskyd.manager.rules.uses import follow_shared_attach_jobs, follow_uses
 from vastskyd.manager.rules.widening import widen_volumes
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
 from vastskyd.manager.state.new_segments import extent_bytes
@@ -166,6 +168,9 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     fail_over,
     follow_maintenance,
     follow_attachments,
+    follow_uses,
+    begin_hand_overs,
+    follow_shared_attach_jobs,
     refuse_detaches,
     record_file_systems,
     follow_shares,

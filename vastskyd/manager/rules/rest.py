@@ -11,6 +11,7 @@ from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
+from vastskyd.manager.state.uses import is_working
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
@@ -24,6 +25,7 @@ from vastskyd.model.cluster.records import (
     Volume,
     VolumeState,
 )
+from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
 
@@ -77,6 +79,7 @@ class RestJudge:
             or volume.scrub is not None
             or volume.unclean
             or volume.growing
+            or (volume.shared and not self._has_settled_uses(volume))
             or _changes_cache(volume)
             or has_clones(volume)
             or is_scrub_due(self._context, volume)
@@ -104,6 +107,17 @@ class RestJudge:
         if sizes and sizes.count(sizes[0]) != len(sizes):  # state/sector_sizes.py
             return None
         return len(self._awaited.intersection(nodes)) if self._awaited else 0
+
+    def _has_settled_uses(self, volume: Volume) -> bool:
+        context = self._context
+        if volume.move_to or volume.moved_from or bool(volume.uses) is (volume.attachment is None):
+            return False
+        return all(
+            use.state is UseState.ATTACHED
+            and use.node in context.records.nodes
+            and (is_working(context, volume, use) or first_report_left_s(context, use.node) > 0)
+            for use in volume.uses
+        )
 
     def _statuses(self, node: NodeId) -> Mapping[ExtentId, ExtentStatus] | None:
         """Returns the extents that the node has reported in this session.

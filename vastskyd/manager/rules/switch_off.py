@@ -13,6 +13,7 @@ from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
+from vastskyd.manager.state.uses import use_on
 from vastskyd.manager.state.waiting import waiting_for_disks
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
@@ -87,6 +88,12 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     for volume in attached_to(context, node):
         if volume.attachment is not None and volume.attachment.then is not None:
             yield f"volume {volume.name} is moving to {volume.attachment.then}"
+    for volume in context.volumes():
+        on = volume.attachment
+        if on is not None and on.head == node.id and volume.move_to is not None:
+            yield f"volume {volume.name} waits to move to {volume.move_to}"
+        elif on is not None and volume.moved_from == node.id != on.head:
+            yield f"volume {volume.name} is moving to {on.head}"
     if plan.empty:
         yield from _remaining_data(context, node)
     if plan.forced:
@@ -235,6 +242,12 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
         f"{volume.name} ({users})" if (users := plan.stays.get(volume.id)) else volume.name
         for volume in attached_to(context, node)
         if volume.user_attachment()
+    ]
+    attached += [
+        f"{volume.name} (through {volume.attachment.head})"
+        for each in sorted(context.records.indexes.used_on.get(node.id, ()))
+        if (volume := context.records.volumes[each]).attachment and use_on(volume, node.id)
+        if volume.attachment.head != node.id
     ]
     if attached:
         yield f"Still attached there: {', '.join(attached)}"

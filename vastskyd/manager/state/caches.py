@@ -22,6 +22,8 @@ def volume_obstacle(volume: Volume) -> str:
         return "it has only one copy"
     if volume.transport is not Transport.NBD:
         return f"its transport is {volume.transport}, not nbd"
+    if volume.shared:
+        return "it is shared, and its other users would not notice lost writes after a failover"
     if volume.serving is not None:
         return "it is served, and its clients would not notice lost writes after a failover"
     return ""

@@ -250,11 +250,13 @@ class PlanningContext(msgspec.Struct, frozen=True):
             )
         )
 
-    def running_jobs(self, *kinds: JobKind, subject: str) -> list[Job]:
+    def running_jobs(self, *kinds: JobKind, subject: str, node: str = "") -> list[Job]:
+        """With `node`, returns the jobs of that user of a shared volume instead."""
         return [
             job
             for job in self.records.jobs.values()
             if job.state is JobState.RUNNING and job.kind in kinds and job.subject == subject
+            if job.node == node
         ]
 
     def free_spaces(self) -> Sequence[FreeSpace]:

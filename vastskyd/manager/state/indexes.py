@@ -24,6 +24,7 @@ class Indexes:
 
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
+    `used_on` holds the shared volumes that each host uses.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
@@ -36,6 +37,7 @@ class Indexes:
         self.disks_of: dict[NodeId, frozenset[DiskId]] = {}
         self.attached_on: dict[NodeId, frozenset[VolumeId]] = {}
         self.standby_for: dict[NodeId, frozenset[VolumeId]] = {}
+        self.used_on: dict[NodeId, frozenset[VolumeId]] = {}
         self.store_parts: dict[VolumeId, frozenset[VolumeId]] = {}
         self.single = 0
         self.shapes: Counter[tuple[Layout, int]] = Counter()
@@ -72,7 +74,10 @@ class Indexes:
                 online.add(each.id)
         scheduled, auto_legs = set(), set()
         standby_for: dict[NodeId, set[VolumeId]] = defaultdict(set)
+        used_on: dict[NodeId, set[VolumeId]] = defaultdict(set)
         for volume in volumes:
+            for use in volume.uses:
+                used_on[use.node].add(volume.id)
             if volume.copies == 1:
                 made.single += 1
             made._count(volume, 1)
@@ -92,6 +97,7 @@ class Indexes:
         made.disks_of = {node: frozenset(found) for node, found in disks_of.items()}
         made.attached_on = {head: frozenset(found) for head, found in attached_on.items()}
         made.standby_for = {head: frozenset(found) for head, found in standby_for.items()}
+        made.used_on = {node: frozenset(found) for node, found in used_on.items()}
         made.in_work = frozenset(in_work)
         made.online = frozenset(online)
         made.scheduled = frozenset(scheduled)
@@ -107,6 +113,7 @@ class Indexes:
         made.disks_of = dict(self.disks_of)
         made.attached_on = dict(self.attached_on)
         made.standby_for = dict(self.standby_for)
+        made.used_on = dict(self.used_on)
         made.store_parts = self.store_parts
         made.single = self.single
         made.shapes = self.shapes.copy()
@@ -158,6 +165,7 @@ class Indexes:
                 self._follow_name(old, new)
                 self._follow_schedule(old, new)
                 self._follow_standby(old, new)
+                self._follow_uses(old, new)
                 self._follow_store(old, new)
                 self.single += _is_single(new) - _is_single(old)
                 self._count(new, 1)
@@ -191,6 +199,14 @@ class Indexes:
             _move(self.standby_for, gone, None)
         for added in after - before:
             _move(self.standby_for, None, added)
+
+    def _follow_uses(self, old: Record | None, new: Record | None) -> None:
+        before = {(use.node, old.id) for use in old.uses} if isinstance(old, Volume) else set()
+        after = {(use.node, new.id) for use in new.uses} if isinstance(new, Volume) else set()
+        for gone in before - after:
+            _move(self.used_on, gone, None)
+        for added in after - before:
+            _move(self.used_on, None, added)
 
     def _follow_store(self, old: Record | None, new: Record | None) -> None:
         if (before := _part_at(old)) != (after := _part_at(new)):

@@ -34,6 +34,7 @@ from vastskyd.model.state.reported_state import (
     VolumeCondition,
     VolumeStatus,
 )
+from vastskyd.model.state.use_state import UseStatus
 
 _SHARED_MAX = 100_000
 
@@ -52,8 +53,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
 
     `since_s` is the monotonic time at which `online` last changed. `reached_by` is another node
     that can reach this one while the manager cannot. `sent_revision` is the revision of the latest
-    desired state, and `session_revision` of the session's first. The reported disks, extents and
-    volumes are moved from `report` to the last three fields.
+    desired state, and `session_revision` of the session's first. The reported disks, extents,
+    volumes and uses are moved from `report` to the last four fields.
     """
 
     online: bool = False
@@ -66,6 +67,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     disks: dict[DiskId, DiskStatus] = {}
     extents: dict[ExtentId, ExtentStatus] = {}
     volumes: dict[VolumeId, VolumeStatus] = {}
+    uses: dict[tuple[VolumeId, int], UseStatus] = {}
 
     def with_report(
         self, report: NodeReportedState, shared: "SharedStatuses | None" = None
@@ -77,9 +79,10 @@ class NodeStatus(msgspec.Struct, frozen=True):
                 report,
                 sequence=0,
                 storage=StorageReportedState(candidates=storage.candidates),
-                head=msgspec.structs.replace(head, volumes=()),
+                head=msgspec.structs.replace(head, volumes=(), uses=()),
             ),
             seen=True,
+            uses={(status.volume, status.number): status for status in head.uses},
             disks={status.id: status for status in storage.disks},
             extents={status.id: status for status in storage.extents}
             if shared is None
@@ -137,6 +140,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
             return False
         if volume.pool is not None and volume.pool.thin_clones and not self.knows_thin_clones:
             return False
+        if volume.shared and not self.knows_sharing:
+            return False
         if volume.cached and not self.knows_write_back:
             return False
         return self.knows(volume.layout) and (not changing or self.knows(Layout.MIRROR))
@@ -178,6 +183,10 @@ class NodeStatus(msgspec.Struct, frozen=True):
     @property
     def knows_write_back(self) -> bool:
         return self.report is not None and self.report.write_back
+
+    @property
+    def knows_sharing(self) -> bool:
+        return self.report is not None and self.report.shared_volumes
 
     @property
     def knows_mounts(self) -> bool:
@@ -307,7 +316,7 @@ class NodeStatuses(dict[NodeId, NodeStatus]):
 
 
 def host_error(
-    node: NodeId, status: DiskStatus | VolumeStatus | ScrubStatus, message: str
+    node: NodeId, status: DiskStatus | VolumeStatus | ScrubStatus | UseStatus, message: str
 ) -> VastskyError:
     """Returns the error that the host reported, with its code. The host's name goes before the
     hint, because the reader may be on another host."""

@@ -144,7 +144,11 @@ class PendingVolumes:
         """Adds the node, and the volumes whose reported state has changed."""
         if any(s.report is not None and s.report.storage.candidates for s in (before, after)):
             self._unsent.nodes[node] = None
+        has_all = before.fresh is after.fresh
+        changed = _changed(before.uses, after.uses) if has_all else after.uses
+        self.add(volume for volume, _ in changed)
         if not before.seen:
+            self.add(sorted(records.indexes.used_on.get(node, ())))
             self._add_first_report(records, node, after)
             return
         if after.fresh and not before.fresh:
@@ -291,6 +295,7 @@ def _may_concern_volumes(old: Record | None, new: Record | None) -> bool:
 
 def _volumes_of(records: ClusterState, node: NodeId) -> Iterator[VolumeId]:
     yield from sorted(records.indexes.attached_on.get(node, ()))
+    yield from sorted(records.indexes.used_on.get(node, ()))
     for disk in records.disks_of(node):
         for extent in records.extents_on(disk.id):
             yield extent.volume

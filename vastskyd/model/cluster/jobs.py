@@ -1,6 +1,8 @@
 """Defines jobs: long-running operations that the manager stores and reports."""
 
+from collections.abc import Mapping
 from enum import StrEnum
+from typing import ClassVar
 
 import msgspec
 
@@ -43,6 +45,8 @@ class JobState(StrEnum):
 class Job(Record):
     """A long-running operation."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"node": 2}
+
     id: JobId
     """The job's id, 16 hexadecimal digits."""
     kind: JobKind
@@ -80,6 +84,8 @@ class Job(Record):
     unknown."""
     expected_end_s: PointInTime = 0.0
     """When the job will end at that rate; 0 if unknown."""
+    node: str = ""
+    """The node that is added to or removed from the users of a shared volume, else empty."""
 
     def goes_on_as(self, seen: "Job | None") -> bool:
         """Returns whether the job still runs and has not changed since it was `seen`. Ignores its

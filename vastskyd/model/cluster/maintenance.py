@@ -10,7 +10,7 @@ from vastskyd.model.record import PointInTime, SparseRecord
 class Maintenance(SparseRecord):
     """While a node has this record, its copies are not rebuilt elsewhere."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"released": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"released": 2, "shutting_down": 2}
 
     until_s: PointInTime
     """When the maintenance expires."""
@@ -29,3 +29,5 @@ class Maintenance(SparseRecord):
     """The volumes that cannot move to a standby head because they are in use, with their users."""
     released: bool = False
     """The node was declared safe to switch off before this maintenance was changed or extended."""
+    shutting_down: bool = False
+    """The node's vastskyd is about to stop, and could not complete a hand-over."""

@@ -14,6 +14,8 @@ ISCSI_PORT = 8885
 NVME_PORT = 8886
 # Volumes are served to external initiators on the standard iSCSI port.
 SERVED_PORT = 3260
+# A head serves each other host that uses one of its shared volumes on one of these ports.
+USE_PORTS = range(18200, 19200)
 PORT_MAX = 65535
 ADDRESSES_MAX = 4  # data networks
 

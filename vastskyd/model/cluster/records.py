@@ -16,6 +16,7 @@ from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.stores import StoreSettings
+from vastskyd.model.cluster.uses import Use
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, Record, SparseRecord
 
@@ -505,6 +506,11 @@ class Volume(SparseRecord):
         "auto_legs": 2,
         "cache": 2,
         "cached": 2,
+        "shared": 2,
+        "uses": 2,
+        "last_use": 2,
+        "move_to": 2,
+        "moved_from": 2,
     }
 
     id: VolumeId
@@ -561,6 +567,15 @@ class Volume(SparseRecord):
     """The requested mode."""
     cached: bool = False
     """Its legs may hold unflushed writes, or may have lost some (manager/rules/caches.py)."""
+    shared: bool = False
+    """Several hosts may use it, and its head can change under I/O (manager/rules/uses.py)."""
+    uses: tuple[Use, ...] = ()
+    last_use: int = 0
+    """The number of the latest use. It never decreases."""
+    move_to: NodeId | None = None
+    """The target of a hand-over that has not begun."""
+    moved_from: NodeId | None = None
+    """During a hand-over: the head to return to if the next one fails."""
 
     def all_segments(self) -> tuple[Segment, ...]:
         """Returns the data segments, including new ones."""

@@ -8,6 +8,7 @@ from vastskyd.model.cluster.pools import SnapshotSchedule
 from vastskyd.model.cluster.records import CacheMode, Volume
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.stores import StoreSettings
+from vastskyd.model.cluster.uses import Use, UseState
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import SparseRecord
 
@@ -23,6 +24,9 @@ class VolumeSettings(SparseRecord):
     auto_legs: bool = False
     cache: CacheMode = CacheMode.WRITE_THROUGH
     cached: bool = False
+    shared: bool = False
+    uses: tuple[Use, ...] = ()
+    last_use: int = 0
 
 
 _NONE: Final = VolumeSettings()
@@ -31,6 +35,8 @@ _NONE: Final = VolumeSettings()
 def settings_of(volume: Volume) -> VolumeSettings:
     schedule = volume.schedule
     has_cache = volume.cached or volume.cache is not _NONE.cache
+    if volume.last_use or volume.shared:
+        return _with_uses(volume)
     if not (volume.standby or volume.serving or schedule or volume.auto_legs or has_cache):
         return _NONE
     return VolumeSettings(
@@ -41,6 +47,18 @@ def settings_of(volume: Volume) -> VolumeSettings:
         auto_legs=volume.auto_legs,
         cache=volume.cache,
         cached=volume.cached,
+    )
+
+
+def _with_uses(volume: Volume) -> VolumeSettings:
+    """Uses that have access are recorded as attached, so their progress changes no disk."""
+    uses = tuple(
+        msgspec.structs.replace(use, state=UseState.ATTACHED) if use.has_access else use
+        for use in volume.uses
+    )
+    others = settings_of(msgspec.structs.replace(volume, shared=False, last_use=0))
+    return msgspec.structs.replace(
+        others, shared=volume.shared, uses=uses, last_use=volume.last_use
     )
 
 

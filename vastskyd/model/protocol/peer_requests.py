@@ -71,6 +71,24 @@ class Flushed(Record):
     cache: str
 
 
+class OpenUse(Record):
+    """User to the head of a shared volume, before each connection: close the earlier ones, wait for
+    their requests, and export the volume again. Answer: UseOpened. BusyError: the volume is not
+    ready or is smaller than `least_bytes`; earlier connections then stay."""
+
+    volume: VolumeId
+    number: int
+    epoch: int
+    least_bytes: int = 0
+
+
+class UseOpened(Record):
+    """The port and the secret name of the export."""
+
+    port: int
+    export_name: str
+
+
 class Introduce(Record):
     """Manager to node, when it has lost its records. Answer: HostInventory."""
 
@@ -228,6 +246,7 @@ _NODE_METHODS: Methods = {
     "ping": (Ping, Done),
     "end_paths": (EndPaths, Done),
     "flush_paths": (FlushPaths, Flushed),
+    "open_use": (OpenUse, UseOpened),
     "introduce": (Introduce, HostInventory),
     "describe_disk": (DescribeDisk, DiskDescribed),
     "read_statistics": (ReadStatistics, VolumeStatistics),

@@ -26,6 +26,7 @@ from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsDesiredState
+from vastskyd.model.state.use_state import UserSpec, UseSpec
 
 
 class ExtentPresence(StrEnum):
@@ -367,7 +368,14 @@ class PoolSpec(SparseRecord):
 class VolumeSpec(SparseRecord):
     """The desired state of a volume on the head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"serving": 1, "pool": 1, "objects": 2, "journals": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "serving": 1,
+        "pool": 1,
+        "objects": 2,
+        "journals": 2,
+        "shared": 2,
+        "users": 2,
+    }
 
     id: VolumeId
     name: str
@@ -386,6 +394,9 @@ class VolumeSpec(SparseRecord):
     objects: ObjectService | None = None
     journals: tuple[SegmentSpec, ...] = ()
     """The journals of its parity arrays. They are not mapped into the volume."""
+    shared: bool = False
+    """Its device is hidden, and is reached through uses."""
+    users: tuple[UserSpec, ...] = ()
 
     def active_segments(self) -> tuple[SegmentSpec, ...]:
         """Returns the data segments, and then the journals."""
@@ -402,9 +413,13 @@ class VolumeSpec(SparseRecord):
 class HeadDesiredState(SparseRecord):
     """The volumes that a head should run. It removes the devices of all other volumes."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"uses": 2}
+
     volumes: tuple[VolumeSpec, ...] = ()
     sync_rate_min_kib_s: int = 32_768
     sync_rate_max_kib_s: int = 200_000
+    uses: tuple[UseSpec, ...] = ()
+    """The shared volumes that this host uses. All other uses were revoked."""
 
 
 class NodeDesiredState(SparseRecord):

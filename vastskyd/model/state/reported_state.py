@@ -13,6 +13,7 @@ from vastskyd.model.cluster.records import SmartReading, Transport
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState
+from vastskyd.model.state.use_state import UseStatus
 
 
 class DiskCondition(StrEnum):
@@ -280,7 +281,7 @@ class ServiceReport(SparseRecord):
 class VolumeStatus(SparseRecord):
     """A volume's devices on its head. Volumes without devices are not reported."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"size_bytes": 1, "pool": 1, "service": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"size_bytes": 1, "pool": 1, "service": 2, "revoked": 2}
 
     id: VolumeId
     epoch: int
@@ -298,6 +299,8 @@ class VolumeStatus(SparseRecord):
     """The size of that device; 0 without one."""
     pool: PoolReport | None = None
     service: ServiceReport | None = None
+    revoked: tuple[int, ...] = ()
+    """The numbers of the revoked uses whose requests can no longer reach the volume."""
 
 
 class HeadReportedState(SparseRecord):
@@ -308,6 +311,7 @@ class HeadReportedState(SparseRecord):
         "allowed_units": 2,
         "networks": 2,
         "lacks_parity": 2,
+        "uses": 2,
     }
 
     volumes: tuple[VolumeStatus, ...] = ()
@@ -319,6 +323,7 @@ class HeadReportedState(SparseRecord):
     """The networks of its interfaces; empty if they are not known."""
     lacks_parity: bool = False
     """Its kernel does not have the module raid456."""
+    uses: tuple[UseStatus, ...] = ()
 
 
 class NodeReportedState(SparseRecord):
@@ -337,6 +342,7 @@ class NodeReportedState(SparseRecord):
         "mounts": 2,
         "backups": 2,
         "knows_backups": 2,
+        "shared_volumes": 2,
         "write_back": 2,
     }
 
@@ -375,5 +381,7 @@ class NodeReportedState(SparseRecord):
     backups: BackupsReportedState = BackupsReportedState()
     knows_backups: bool = False
     """Whether the node's release supports backups, as a head and as a manager."""
+    shared_volumes: bool = False
+    """Whether the node's release supports shared volumes, in all roles."""
     write_back: bool = False
     """Whether the node's release supports write-back caching."""

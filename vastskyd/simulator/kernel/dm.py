@@ -8,7 +8,13 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from vastskyd.model.device_names import UUID_PREFIX, LegName, name_when_abandoned
+from vastskyd.model.device_names import (
+    UUID_PREFIX,
+    BaseName,
+    LegName,
+    MultipathName,
+    name_when_abandoned,
+)
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.devicemapper import DmDevice, LinearTarget, MultipathStatus, PathCondition
@@ -351,7 +357,7 @@ class FakeDm:
                 raise DeviceError(f"udev has not made the link of {name}")
         return made.path
 
-    async def ensure_leg(self, name: LegName, paths: tuple[str, ...], size_bytes: int) -> str:
+    async def ensure_leg(self, name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
         async with self._door.step("dm.ensure_leg"):
             blocks = tuple(self._kernel.find(path) for path in paths)
             if not blocks:
@@ -385,33 +391,33 @@ class FakeDm:
         same = isinstance(table, MultipathTable) and table.queues_io and table.paths == paths
         return same and block.size_bytes == size_bytes
 
-    async def leg_status(self, name: LegName) -> MultipathStatus:
+    async def leg_status(self, name: MultipathName) -> MultipathStatus:
         async with self._door.step("dm.leg_status"):
             table = self._leg(name).table
             return table.status() if isinstance(table, MultipathTable) else _NO_LEG
 
-    async def stop_queueing(self, name: LegName) -> None:
+    async def stop_queueing(self, name: MultipathName) -> None:
         async with self._door.step("dm.release_leg"):
             block = self._leg(name)
             if isinstance(block.table, MultipathTable):
                 block.table.queues_io = False
                 block.woken()
 
-    async def hold_leg(self, name: LegName) -> None:
+    async def hold_leg(self, name: MultipathName) -> None:
         async with self._door.step("dm.hold_leg"):
             block = self._leg(name)
             if isinstance(block.table, MultipathTable):
                 block.table.failed |= dict.fromkeys(path.name for path in block.table.paths)
                 self._kernel.notify()
 
-    async def retry_leg(self, name: LegName) -> None:
+    async def retry_leg(self, name: MultipathName) -> None:
         async with self._door.step("dm.retry_leg"):
             block = self._leg(name)
             if isinstance(block.table, MultipathTable):
                 block.table.failed.clear()
                 block.woken()
 
-    def _leg(self, name: LegName) -> DmBlock:
+    def _leg(self, name: MultipathName) -> DmBlock:
         block = self._own(name.dm_name(), name.dm_uuid())
         if block is None:
             raise NotFoundError(f"there is no device {name.dm_name()}")
@@ -423,6 +429,9 @@ class FakeDm:
             if block is None:
                 raise NotFoundError(f"there is no device {name}")
             await self._local_io_done(block)
+            if BaseName.parse(block.uuid) is not None:
+                work, key = block.suspend(), f"dm:{name}"
+                await self._kernel.call(f"fail {name}", work, CALL_TIMEOUT_S, exclusive_key=key)
             block.load(ErrorTable(), block.size_bytes)
             if (leg := LegName.parse(block.uuid)) is not None:
                 self._check_clients_are_cut(leg)
@@ -431,7 +440,7 @@ class FakeDm:
         """An invariant: once all legs of a segment fail, md may acknowledge writes that only some
         of them have. No client of the volume may learn of that."""
         steps = self._kernel.steps.get(failed.volume)
-        if steps is None or not steps.may_answer:
+        if (steps is None or not steps.may_answer) and not self._has_users(failed):
             return
         if all(
             isinstance(block.table, ErrorTable)
@@ -441,6 +450,11 @@ class FakeDm:
             and (leg.volume, leg.segment) == (failed.volume, failed.segment)
         ):
             self._door.violated(f"the I/O of volume {failed.volume} fails while it is served")
+
+    def _has_users(self, leg: LegName) -> bool:
+        """Returns whether an export server of the leg's shared volume may still answer."""
+        base = self._named(BaseName(leg.volume, leg.epoch).dm_name())
+        return base is not None and bool(base.programs)
 
     async def _local_io_done(self, block: DmBlock) -> None:
         """Waits for I/O in flight on local disks, as a suspend does.
@@ -455,11 +469,35 @@ class FakeDm:
             block = self._named(name)
             if block is None:
                 raise NotFoundError(f"there is no device {name}")
-            killed = tuple(block.programs)
-            for end in list(block.programs.values()):
-                end()
-            block.programs.clear()
-            return killed
+            killed: list[str] = []
+            for each in self._with_holders(block):
+                killed += each.programs
+                for end in list(each.programs.values()):
+                    end()
+                each.programs.clear()
+            return tuple(killed)
+
+    def _with_holders(self, block: DmBlock) -> list[DmBlock]:
+        blocks = self._kernel.blocks.values()
+        above = (each for each in blocks if isinstance(each, DmBlock) and block in each.below())
+        return [block, *(found for each in above for found in self._with_holders(each))]
+
+    async def flush(self, name: str) -> bool:
+        async with self._door.step("dm.flush"):
+            work = self._flush(self._present(name))
+            return await self._kernel.call(
+                f"flush {name}", work, CALL_TIMEOUT_S, exclusive_key=f"dm:{name}"
+            )
+
+    @staticmethod
+    async def _flush(block: DmBlock) -> bool:
+        await block.suspend()
+        block.resume()
+        try:
+            await block.submit(Bio(Op.FLUSH, 0))
+        except IoError:
+            return False
+        return True
 
     async def rename(self, name: str, new_name: str) -> None:
         async with self._door.step("dm.rename"):

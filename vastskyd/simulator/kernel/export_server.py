@@ -35,6 +35,7 @@ class Machine(Protocol):
     late: Callable[[], float] | None
     servers: dict[NodeId, "ServerProcess"]
     servers_ended: dict[NodeId, None]
+    use_servers: dict[str, "ServerProcess"]
 
     def kill_export_server(self, head: NodeId, *, asked: bool = False) -> None: ...
 

@@ -25,6 +25,7 @@ from vastskyd.simulator.kernel.parity_md import FakeParityMd
 from vastskyd.simulator.kernel.pools import FakeThinPools
 from vastskyd.simulator.kernel.smart import FakeSmart
 from vastskyd.simulator.kernel.statistics import FakeBlockStatistics
+from vastskyd.simulator.kernel.use_servers import FakeUseServers
 from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
 
 UDEV_S = 0.7
@@ -55,6 +56,7 @@ class FakeHost:
         self.late: Callable[[], float] | None = None
         self.servers: dict[NodeId, ServerProcess] = {}
         self.servers_ended: dict[NodeId, None] = {}
+        self.use_servers: dict[str, ServerProcess] = {}
         self.backup_runs: dict[str, FakeRun] = {}
         self._rng = rng
         self._contents = contents
@@ -81,8 +83,9 @@ class FakeHost:
         self.powered = False
         kernel = self.kernel
         blocks = tuple(kernel.blocks.values())
-        for server in self.servers.values():
+        for server in (*self.servers.values(), *self.use_servers.values()):
             server.die()
+        self.use_servers.clear()
         self.servers.clear()
         self.servers_ended.clear()
         self.backup_runs.clear()
@@ -250,6 +253,7 @@ class FakeKernel:
         self.pools = FakeThinPools(host.kernel, door)
         self._md = FakeParityMd(host.kernel, door)
         self._initiator = FakeNbd(host, door)
+        self.use_servers = FakeUseServers(host, door)
         self.statistics = FakeBlockStatistics(host.kernel, door)
         self.volume_target = FakeVolumeTarget(host.kernel, host.network, door)
 

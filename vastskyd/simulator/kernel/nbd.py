@@ -8,10 +8,13 @@ has already read are still executed, late and in any order.
 """
 
 import asyncio
+import math
+
+import msgspec
 
 from vastskyd.model.cluster.network import ISCSI_PORT, NVME_PORT
 from vastskyd.model.cluster.records import Encryption, Transport
-from vastskyd.model.device_names import PathName
+from vastskyd.model.device_names import PathName, UseName
 from vastskyd.model.errors import DeniedError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
@@ -51,10 +54,11 @@ class NbdBlock(Block):
         self._served = served
         self._host = host
         self._network = path_name.network
-        self._timeout_s = timeout_s
+        self._timeout_s = timeout_s or math.inf
         self._changed = Signal()
         self._transport = served.export.transport
-        self._shown = LegPath(self.path, path_name, True, self._transport)
+        size_bytes = self.size_bytes if UseName.of_path(path_name) else 0
+        self._shown = LegPath(self.path, path_name, True, self._transport, size_bytes)
         # An NBD server returns EIO for any error, and an iSCSI target "not ready" (iblock in
         # drivers/target), so the path is blamed. NVMe reports a medium error (blk_to_nvme_status).
         self.tells_of_media = self._transport is Transport.NVME
@@ -63,7 +67,7 @@ class NbdBlock(Block):
     def shown(self) -> LegPath:
         """Returns the path's description, which is cached until it changes."""
         if self._shown.alive is not self.alive:
-            self._shown = LegPath(self.path, self.path_name, self.alive, self._transport)
+            self._shown = msgspec.structs.replace(self._shown, alive=self.alive)
         return self._shown
 
     def _reachable(self) -> bool:
@@ -79,7 +83,7 @@ class NbdBlock(Block):
             return await self._carry(bio)
         except LinkLostError:
             while self.connected and (left_s := deadline_s - self.kernel.loop.time()) > 0:
-                await self._changed.wait_for(left_s)
+                await self._wait(left_s)
             raise
 
     async def _carry(self, bio: Bio) -> object:
@@ -105,10 +109,15 @@ class NbdBlock(Block):
             if loop.time() >= deadline_s:
                 self._lose()
                 raise IoError(f"{self.name}: no answer in time")
-            await self._changed.wait_for(deadline_s - loop.time())
+            await self._wait(deadline_s - loop.time())
+        if self._served.closed and UseName.of_path(self.path_name):
+            raise LinkLostError(f"{self.name}: the server no longer answers")
         if taken.cancelled():
             raise IoError(f"{self.name}: the server lost power")
         return taken.result()
+
+    async def _wait(self, most_s: float) -> None:
+        await (self._changed.wait() if most_s == math.inf else self._changed.wait_for(most_s))
 
     def _lose(self) -> None:
         self.alive = False
@@ -231,7 +240,8 @@ class FakeNbd:
             raise UnreachableError(f"{where} does not answer")
         if endpoint.transport is not Transport.NBD:
             return _served_by_kernel(target, endpoint, export_name, encryption)
-        process = next((s for s in target.servers.values() if s.port == endpoint.port), None)
+        servers = (*target.servers.values(), *target.use_servers.values())
+        process = next((s for s in servers if s.port == endpoint.port), None)
         if process is None:
             raise UnreachableError(f"{where} refuses the connection")
         if source_address not in process.addresses or encryption is not process.encryption:

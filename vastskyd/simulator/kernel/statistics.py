@@ -20,7 +20,12 @@ class FakeBlockStatistics:
             wanted = {
                 volume_dm_name(each.removeprefix(volume_device(""))): each for each in devices
             }
-            return {
+            by_path = {
+                each: _counters(self._kernel.find(each).io)
+                for each in devices
+                if each.startswith("/dev/dm-") and self._kernel.has(each)
+            }
+            return by_path | {
                 wanted[block.dm_name]: _counters(block.io)
                 for block in self._kernel.blocks.values()
                 if isinstance(block, DmBlock) and block.dm_name in wanted and block.named

@@ -6,7 +6,8 @@ from vastskyd.model.device_names import PathName
 from vastskyd.model.ids import ExtentId
 
 _IDENTIFIER = re.compile(
-    r"vastsky:([0-9a-f]{16}):(\d{1,10}):(\d{1,2})(?::(\d{1,10})(?::([0-9a-f]{1,32}))?)?"
+    r"vastsky:([0-9a-f]{16}|[0-9a-f]{24}\.\d{1,10})"
+    r":(\d{1,10}):(\d{1,2})(?::(\d{1,10})(?::([0-9a-f]{1,32}))?)?"
 )
 
 

@@ -21,7 +21,7 @@ import msgspec
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.model.cluster.records import Encryption, Transport
-from vastskyd.model.device_names import PathName
+from vastskyd.model.device_names import PathName, UseName
 from vastskyd.model.errors import DeviceError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
@@ -93,7 +93,10 @@ class LinuxNbd:
         for index, name in found:
             path = parse_path(name)
             if path is not None:
-                devices.append(LegPath(f"/dev/nbd{index}", path, index not in self._dead))
+                is_use = UseName.of_path(path) is not None
+                size_bytes = sysfs.size_bytes(f"{sysfs.BLOCK}/nbd{index}") if is_use else 0
+                alive = index not in self._dead
+                devices.append(LegPath(f"/dev/nbd{index}", path, alive, size_bytes=size_bytes))
         return tuple(devices)
 
     async def connect(

@@ -50,7 +50,7 @@ def start_server(server: ExportServer, tls_dir: Path) -> tuple[Command, ...]:
     options: dict[str, Any] = {"max-connections": _CONNECTIONS_MAX}
     commands: list[Command] = []
     if server.encryption is Encryption.TLS:
-        commands = [_credentials(tls_dir), _authorization(server.head)]
+        commands = [_credentials(tls_dir), _authorization(server.client or server.head)]
         options |= {"tls-creds": _TLS_ID, "tls-authz": _AUTHZ_ID}
     inet = {"host": listen_host(server.addresses), "port": str(server.port)}
     options["addr"] = {"type": "inet", "data": inet}
@@ -138,6 +138,16 @@ def add_node(export: Export, device: str, aio: str = AIO) -> Command:
             "cache": {"direct": True, "no-flush": False},
         },
     }
+
+
+def add_volume_node(export: Export, device: str) -> Command:
+    """Returns the command that opens a shared volume.
+
+    It passes discards on, which only a thin device accepts. Image locking would keep the servers of
+    other users from opening the device.
+    """
+    name, node = add_node(export, device, BLOCKING_AIO)
+    return name, node | {"discard": "unmap", "file": node["file"] | {"locking": "off"}}
 
 
 def add_export(export: Export, *, write_back: bool = False) -> Command:

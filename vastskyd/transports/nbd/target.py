@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from vastskyd.kernel import sysfs
-from vastskyd.model.device_names import CloneExtentName, export_unit
+from vastskyd.model.device_names import CloneExtentName, export_unit, is_use_server
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
@@ -92,14 +92,15 @@ class QemuExports:
         return tuple(found)
 
     def _running(self) -> list[NodeId]:
-        """Returns the heads whose servers run.
+        """Returns the heads whose servers run."""
+        return [_head_of(path) for path in self._sockets() if not is_use_server(path.parent.name)]
 
-        The kernel's socket list is used, since a server keeps running when its socket file is
-        removed.
-        """
+    def _sockets(self) -> list[Path]:
+        """The kernel's socket list is used, since a server keeps running when its socket file is
+        removed."""
         ours = f"{self._directories}/"
         found = {path for path in listening() if path.startswith(ours) and path.endswith("/qmp")}
-        return sorted(_head_of(Path(path)) for path in found)
+        return sorted(map(Path, found))
 
     async def _exports_of(self, head: NodeId) -> tuple[Export, ...]:
         async with self._server(head) as qmp:
@@ -210,7 +211,7 @@ class QemuExports:
                 async with self._server(export.head) as qmp:
                     await _require_no_hung_disk(qmp, export)
                     await _delete_node(qmp, export.extent)  # left by an interrupted add
-                    await _open(qmp, qmp_commands.add_node(export, device, _aio(device)))
+                    await open_device(qmp, qmp_commands.add_node(export, device, _aio(device)))
                     await _add_export(qmp, export, device)
             except NotFoundError as error:
                 raise DeviceError(f"no export server runs for {export.head}") from error
@@ -340,7 +341,7 @@ async def _device_of(qmp: Qmp, extent: ExtentId) -> str:
     return ""
 
 
-async def _open(qmp: Qmp, command: qmp_commands.Command) -> None:
+async def open_device(qmp: Qmp, command: qmp_commands.Command) -> None:
     """Lets the server open the device, once udev has given the server's user access to it."""
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + OPEN_TIMEOUT_S

@@ -88,6 +88,7 @@ class CreateVolume(ChangeRequest):
         "legs": 2,
         "auto_legs": 2,
         "cache": 2,
+        "shared": 2,
     }
 
     name: str
@@ -114,6 +115,8 @@ class CreateVolume(ChangeRequest):
     cache: CacheMode | None = None
     """With `write-through`, every acknowledged write is durable. With `write-back`, only flushed
     writes are, as on a local disk. API: Omit it for the cluster's default."""
+    shared: bool = False
+    """Allow several hosts to attach the volume, and its head to change under I/O."""
 
 
 class RenameVolume(ChangeRequest):
@@ -241,6 +244,14 @@ class SetVolumeCache(ChangeRequest):
     writes are, as on a local disk."""
 
 
+class SetShared(ChangeRequest):
+    """Makes a detached volume shared, or exclusive again."""
+
+    volume: str
+    shared: bool
+    """Allow several hosts to attach the volume, and its head to change under I/O."""
+
+
 class ServeVolume(ChangeRequest):
     """Exports a volume over iSCSI, or changes its export. The CHAP credentials never change."""
 
@@ -304,12 +315,25 @@ class DeleteVolume(ChangeRequest):
 class AttachVolume(ChangeRequest):
     """Attaches a volume."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"also": 2}
+
     volume: str
     head: NodeId
     """The node to attach the volume to."""
     force: bool = False
     """Attach even if too few legs are available to guarantee that they hold every acknowledged
     write. Recent writes may be lost."""
+    also: bool = False
+    """Attach a shared volume although other hosts use it. Their programs must coordinate their
+    access: a file system such as ext4 is destroyed if it is mounted twice."""
+
+
+class MoveVolume(ChangeRequest):
+    """Moves the head of a shared volume. The I/O of its users waits meanwhile."""
+
+    volume: str
+    head: NodeId
+    """The next head. It need not use the volume."""
 
 
 class FailoverVolume(ChangeRequest):

@@ -14,6 +14,8 @@ from vastskyd.model.record import Record
 class LocalVolume(Record):
     """A volume that is attached to this host, in the state that the host's kernel shows."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"shared": 2}
+
     id: VolumeId
     """The volume's id."""
     name: str
@@ -29,6 +31,8 @@ class LocalVolume(Record):
     """The resynced part of the legs that are being rebuilt, else 0."""
     rebuild_bytes: int = 0
     """The total size of the legs that are being rebuilt, else 0."""
+    shared: bool = False
+    """Whether other hosts may use the volume as well."""
 
 
 class LocalView(Record):

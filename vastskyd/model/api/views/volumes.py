@@ -166,6 +166,17 @@ class ServiceView(Record):
     """Which step has failed, and why."""
 
 
+class UserView(Record):
+    """A host that uses a shared volume."""
+
+    node: NodeId
+    """The host."""
+    state: str
+    """`attaching`, `attached`, `waiting` (its I/O is queued), `unreachable` or `detaching`."""
+    message: str
+    """What it waits for."""
+
+
 class VolumeView(Record):
     """A volume of the cluster."""
 
@@ -193,6 +204,8 @@ class VolumeView(Record):
         "clone_obstacle": 2,
         "cache": 2,
         "cache_note": 2,
+        "shared": 2,
+        "users": 2,
     }
 
     id: VolumeId
@@ -275,6 +288,10 @@ class VolumeView(Record):
     """The requested cache mode."""
     cache_note: str = ""
     """Where and why the legs use another mode; empty if they do not."""
+    shared: bool = False
+    """Whether several hosts may attach the volume."""
+    users: tuple[UserView, ...] = ()
+    """The hosts that have the `device` of a shared volume. Its head need not be one of them."""
 
 
 class ServedAt(Record):

@@ -1,0 +1,190 @@
+"""Plans the devices of a shared volume on a host that uses it.
+
+Programs open a linear device, which is stacked on a link. The link has one path: the volume's base
+on its head, and elsewhere a connection to it. While that path fails, the link queues the I/O.
+"""
+
+from collections.abc import Container
+
+import msgspec
+
+from vastskyd.head.planning.actions import (
+    DeviceAction,
+    Disconnect,
+    EndWriters,
+    RenameVolume,
+    UnmapVolume,
+)
+from vastskyd.head.planning.observed import (
+    ObservedDevices,
+    ObservedLink,
+    ObservedUse,
+    ObservedVolume,
+)
+from vastskyd.head.planning.use_actions import (
+    CreateUse,
+    FailLink,
+    MapUse,
+    PassErrors,
+    RemoveLink,
+    RetryLink,
+    SetUpLink,
+)
+from vastskyd.model.device_names import PathName, volume_dm_name
+from vastskyd.model.state.desired_state import VolumeSpec
+from vastskyd.model.state.use_state import UseCondition, UseSpec, UseStatus
+from vastskyd.ports.transport import LegPath
+
+_Path = LegPath | ObservedVolume
+Connection = tuple[str, PathName]
+"""A connection's device and name."""
+
+
+class Reconnect(msgspec.Struct, frozen=True):
+    """Asks the head for a new export of at least `least_bytes`, and connects to it."""
+
+    turn: int
+    least_bytes: int = 0
+
+
+class UsePlan(msgspec.Struct, frozen=True):
+    actions: tuple[DeviceAction, ...]
+    status: UseStatus
+    reconnect: Reconnect | None = None
+
+
+def base_for_uses(spec: VolumeSpec, observed: ObservedDevices) -> ObservedVolume | None:
+    """Returns the device of a head that its own link and its export servers use. None while the
+    volume is not ready, or is leaving this head."""
+    base = observed.volumes.get(spec.id)
+    if base is None or not (spec.shared and spec.attached and base.is_base):
+        return None
+    return base if observed.epochs(spec.id) == {spec.epoch} else None
+
+
+def plan_use(
+    spec: UseSpec,
+    seen: ObservedUse,
+    base: ObservedVolume | None,
+    cut: Container[Connection],
+    *,
+    has_retried: bool = False,
+    users: tuple[str, ...] = (),
+) -> UsePlan:
+    """Plans the next actions. `base` is given on the head, and `cut` are the connections that were
+    disconnected. `has_retried`: the path has recently returned an error. `users` had the device
+    open when a detach was last tried."""
+    link, top = seen.link, seen.top
+    is_broken = link is not None and not link.path
+    if is_broken or (top is None and not spec.attached):
+        removal = plan_removal(seen, cut, force=is_broken)
+        leaving = UseCondition.DETACHING if removal else UseCondition.GONE
+        condition = UseCondition.ATTACHING if spec.attached else leaving
+        return UsePlan(removal, _status(spec, seen, condition))
+    path = choose_path(spec, seen, base)
+    actions = _disconnect(seen, cut, keep=path)
+    if path is not None:
+        actions += _plan_link(spec, seen, path, has_retried=has_retried)
+    works = link is not None and path is not None and link.uses(path.device) and not link.failed
+    if not spec.attached and top is not None:
+        actions.append(UnmapVolume(top.dm_name, force=False))
+    elif link is not None and works and not actions:
+        actions += _plan_top(spec, seen, link)
+    status = _status(spec, seen, _condition(spec, top, users, works=works), users)
+    return UsePlan(tuple(actions), status, _reconnect(spec, seen, path))
+
+
+def choose_path(spec: UseSpec, seen: ObservedUse, base: ObservedVolume | None) -> _Path | None:
+    """Returns the path that the link should have, or None if there is none yet.
+
+    The link resends unanswered writes, whose first attempt must not complete later. A base of a
+    later epoch exists only after the earlier head was fenced. Within an epoch, the head has waited
+    for the requests of all earlier connections before it allowed a new one.
+    """
+    if base is not None and base.epoch == spec.epoch:
+        return base
+    live = (path for path in seen.paths if path.alive and path.name.epoch == spec.epoch)
+    return max(live, key=lambda path: path.name.turn, default=None)
+
+
+def plan_removal(
+    seen: ObservedUse, cut: Container[Connection] = (), *, force: bool
+) -> tuple[DeviceAction, ...]:
+    """Returns the actions that remove the topmost devices. With `force`, the writers are killed and
+    queued I/O fails, as on a fenced head."""
+    top, link = seen.top, seen.link
+    if top is not None and not force:
+        return (UnmapVolume(top.dm_name, force=False),)
+    if top is not None:
+        failed = () if link is None else (FailLink(seen.name.link()),)
+        killed = EndWriters(top.dm_name)
+        return (killed, *_disconnect(seen, cut), *failed, UnmapVolume(top.dm_name, force=True))
+    return (*_disconnect(seen, cut), *(() if link is None else (RemoveLink(seen.name.link()),)))
+
+
+def _disconnect(
+    seen: ObservedUse, cut: Container[Connection], keep: _Path | None = None
+) -> list[DeviceAction]:
+    """Requests on a connection have no timeout, so only this returns them to the link's queue."""
+    others = (path for path in seen.paths if path != keep)
+    return [Disconnect(path.device) for path in others if (path.device, path.name) not in cut]
+
+
+def _plan_link(
+    spec: UseSpec, seen: ObservedUse, path: _Path, *, has_retried: bool
+) -> list[DeviceAction]:
+    """A path that fails again although it is connected has returned an error of the volume itself,
+    which programs have to see."""
+    link, name = seen.link, seen.name.link()
+    size_bytes = max(min(spec.size_bytes, path.size_bytes), link.size_bytes if link else 0)
+    if link is None or not (
+        link.uses(path.device) and link.queues_io and link.size_bytes == size_bytes
+    ):
+        return [SetUpLink(name, path.device, size_bytes)]
+    if link.failed:
+        return [PassErrors(name) if has_retried else RetryLink(name)]
+    return []
+
+
+def _plan_top(spec: UseSpec, seen: ObservedUse, link: ObservedLink) -> list[DeviceAction]:
+    top, dm_name = seen.top, volume_dm_name(spec.name)
+    if top is not None and top.dm_name != dm_name:
+        return [RenameVolume(top.dm_name, dm_name)]
+    if top is None or top.broken_off or not top.usable:
+        return [CreateUse(seen.name, dm_name, link.device, link.size_bytes)]
+    if top.suspended or top.size_bytes != link.size_bytes:
+        return [MapUse(seen.name, dm_name, link.device, link.size_bytes)]
+    return []
+
+
+def _reconnect(spec: UseSpec, seen: ObservedUse, path: _Path | None) -> Reconnect | None:
+    """An export keeps the size with which it was started, so growth needs a new one."""
+    turn = 1 + max((each.name.turn for each in seen.paths), default=0)
+    if not spec.addresses or isinstance(path, ObservedVolume):
+        return None
+    if path is None:
+        return Reconnect(turn)
+    return Reconnect(turn, spec.size_bytes) if path.size_bytes < spec.size_bytes else None
+
+
+def _condition(
+    spec: UseSpec, top: ObservedVolume | None, users: tuple[str, ...], *, works: bool
+) -> UseCondition:
+    if not spec.attached:
+        return UseCondition.IN_USE if users else UseCondition.DETACHING
+    if top is None or top.broken_off or not top.usable:
+        return UseCondition.ATTACHING
+    return UseCondition.ACTIVE if works else UseCondition.WAITING
+
+
+def _status(
+    spec: UseSpec, seen: ObservedUse, condition: UseCondition, users: tuple[str, ...] = ()
+) -> UseStatus:
+    return UseStatus(
+        volume=spec.volume,
+        number=spec.number,
+        epoch=spec.epoch,
+        condition=condition,
+        size_bytes=0 if seen.top is None else seen.top.size_bytes,
+        users=users,
+    )

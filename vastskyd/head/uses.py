@@ -1,0 +1,281 @@
+"""Keeps the devices of the shared volumes that this host uses, and connects them to their heads."""
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+import msgspec
+
+from vastskyd.head.connections import retry_pause_s
+from vastskyd.head.planning.actions import DeviceAction, Disconnect, UnmapVolume
+from vastskyd.head.planning.observed import ObservedDevices, ObservedUse, ObservedVolume
+from vastskyd.head.planning.use_actions import CreateUse, PassErrors, RetryLink, SetUpLink
+from vastskyd.head.planning.uses import (
+    Connection,
+    Reconnect,
+    UsePlan,
+    choose_path,
+    plan_removal,
+    plan_use,
+)
+from vastskyd.model.device_names import PathName, UseName
+from vastskyd.model.errors import BusyError, InvalidError, UnreachableError, VastskyError
+from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.protocol.peer_requests import OpenUse, UseOpened
+from vastskyd.model.state.desired_state import Endpoint, HeadDesiredState
+from vastskyd.model.state.use_state import UseCondition, UseSpec, UseStatus
+from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.peers import Peers
+from vastskyd.ports.unexpected_errors import as_vastsky_error
+
+log = logging.getLogger(__name__)
+
+# The head waits for the requests of the previous server, and then starts a process.
+_OPEN_TIMEOUT_S = 60.0
+# A second error of a path within this time is passed on to the programs.
+_RETRY_MEMORY_S = 60.0
+# The head holds requests for as long as its legs do. TCP's keepalive detects a dead head.
+_NO_TIMEOUT = 0
+
+
+@dataclass
+class _Work:
+    """A use's running tasks and recent history. `epoch` is the one that `connecting` is for."""
+
+    acting: asyncio.Task[None] | None = None
+    actions: tuple[DeviceAction, ...] = ()
+    connecting: asyncio.Task[None] | None = None
+    epoch: int = 0
+    failures: int = 0
+    retried_s: float = -math.inf
+    cut: set[Connection] = field(default_factory=set)
+    users: tuple[str, ...] = ()
+    problem: VastskyError | None = None
+
+    def tasks(self) -> list[asyncio.Task[None]]:
+        return [task for task in (self.acting, self.connecting) if task is not None]
+
+
+class Uses:
+    """`addresses` are those of the host `node`, by network. `changed` is called when something has
+    finished in the background."""
+
+    def __init__(
+        self,
+        node: NodeId,
+        addresses: tuple[str, ...],
+        kernel: Kernel,
+        peers: Peers,
+        clock: Clock,
+        changed: Callable[[], None],
+    ) -> None:
+        self._node = node
+        self._addresses = addresses
+        self._kernel = kernel
+        self._peers = peers
+        self._clock = clock
+        self._changed = changed
+        self._work: dict[UseName, _Work] = {}
+        self.statuses: tuple[UseStatus, ...] = ()
+
+    async def stop(self) -> None:
+        """Stops the background tasks. The devices stay."""
+        tasks = [task for work in self._work.values() for task in work.tasks()]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    @property
+    def busy(self) -> bool:
+        return any(work.tasks() for work in self._work.values())
+
+    def may_open_link(self, volume: VolumeId) -> bool:
+        """Returns whether a running action may let the volume's link send I/O again."""
+        return any(
+            isinstance(action, SetUpLink | RetryLink)
+            for name, work in self._work.items()
+            if name.volume == volume and work.acting is not None
+            for action in work.actions
+        )
+
+    def begin_pass(self) -> None:
+        """Forgets finished tasks. It precedes the observation, which then shows their effects."""
+        for work in self._work.values():
+            if work.acting is not None and work.acting.done():
+                work.acting = None
+            if work.connecting is not None and work.connecting.done():
+                work.connecting = None
+
+    def look(
+        self,
+        desired: HeadDesiredState,
+        observed: ObservedDevices,
+        bases: Mapping[VolumeId, ObservedVolume],
+    ) -> None:
+        """Starts the next actions of every use, and updates `statuses`."""
+        wanted = {UseName(spec.volume, spec.number): spec for spec in desired.uses}
+        revoked = [name for name in {**observed.uses, **self._work} if name not in wanted]
+        for name in revoked:
+            self._remove(observed.uses.get(name) or ObservedUse(name))
+        waiting = {name.volume for name in revoked if name in self._work}
+        self.statuses = tuple(
+            self._follow(spec, observed.uses.get(name) or ObservedUse(name), bases.get(spec.volume))
+            for name, spec in wanted.items()
+            if spec.volume not in waiting  # an earlier use still has the device's name
+        )
+
+    def _remove(self, seen: ObservedUse) -> None:
+        work = self._work.setdefault(seen.name, _Work())
+        if work.connecting is not None:
+            work.connecting.cancel()
+        actions = plan_removal(seen, work.cut, force=True)
+        if seen.top is not None and work.acting is None:
+            log.warning("this host may no longer use %s: it is removed", seen.top.dm_name)
+        self._begin(work, seen, actions)
+        if not work.tasks():
+            del self._work[seen.name]
+
+    def _follow(self, spec: UseSpec, seen: ObservedUse, base: ObservedVolume | None) -> UseStatus:
+        work, now_s = self._work.setdefault(seen.name, _Work()), self._clock.monotonic_s()
+        if spec.head == self._node:
+            spec = msgspec.structs.replace(spec, addresses=())
+        if spec.attached:
+            work.users = ()
+        if choose_path(spec, seen, base) is None:
+            work.retried_s = -math.inf
+        work.cut &= {(path.device, path.name) for path in seen.paths}
+        has_retried = now_s - work.retried_s < _RETRY_MEMORY_S
+        plan = plan_use(spec, seen, base, work.cut, has_retried=has_retried, users=work.users)
+        status = _explained(plan, work)
+        self._begin(work, seen, plan.actions)
+        self._connect(work, spec, plan.reconnect)
+        return status
+
+    # --- devices ----------------------------------------------------------------------------
+
+    def _begin(self, work: _Work, seen: ObservedUse, actions: tuple[DeviceAction, ...]) -> None:
+        if actions and work.acting is None:
+            work.actions = actions
+            work.acting = asyncio.create_task(self._act(work, seen), name=f"use {seen.name.volume}")
+
+    async def _act(self, work: _Work, seen: ObservedUse) -> None:
+        acted = False
+        try:
+            for action in work.actions:
+                acted |= await self._run(work, seen, action)
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            _note_problem(work, seen.name, raised)
+        else:
+            work.problem = None
+            if acted:
+                self._changed()
+
+    async def _run(self, work: _Work, seen: ObservedUse, action: DeviceAction) -> bool:
+        """Returns whether anything has changed."""
+        if isinstance(action, UnmapVolume) and not action.force:
+            return await self._unmap(work, action)
+        await action.run(self._kernel)
+        if isinstance(action, Disconnect):
+            work.cut |= {(p.device, p.name) for p in seen.paths if p.device == action.device}
+        elif isinstance(action, RetryLink):
+            work.retried_s = self._clock.monotonic_s()
+        elif isinstance(action, SetUpLink | PassErrors):
+            work.retried_s = -math.inf
+        return True
+
+    async def _unmap(self, work: _Work, action: UnmapVolume) -> bool:
+        before = work.users
+        work.users = await self._kernel.dm.holders(action.dm_name)
+        try:
+            if not work.users:
+                await action.run(self._kernel)
+                return True
+        except BusyError as error:
+            work.users = (error.message,)
+        return work.users != before
+
+    # --- connections ------------------------------------------------------------------------
+
+    def _connect(self, work: _Work, spec: UseSpec, wanted: Reconnect | None) -> None:
+        if work.epoch != spec.epoch or not spec.addresses:
+            work.epoch, work.failures = spec.epoch, 0
+            if work.connecting is not None and work.connecting.cancel():
+                work.connecting.add_done_callback(lambda _: self._changed())
+        if wanted is not None and work.connecting is None:
+            attempt = self._attempt(work, spec, wanted)
+            work.connecting = asyncio.create_task(attempt, name=f"connect {spec.volume}")
+
+    async def _attempt(self, work: _Work, spec: UseSpec, wanted: Reconnect) -> None:
+        """After a failure, it ends when the next attempt is due."""
+        try:
+            await self._connect_once(spec, wanted)
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            _note_problem(work, UseName(spec.volume, spec.number), raised)
+            work.failures += 1
+            await self._clock.sleep(retry_pause_s(work.failures))
+        else:
+            work.failures, work.problem = 0, None
+        self._changed()
+
+    async def _connect_once(self, spec: UseSpec, wanted: Reconnect) -> None:
+        request = OpenUse(
+            volume=spec.volume, number=spec.number, epoch=spec.epoch, least_bytes=wanted.least_bytes
+        )
+        answer, address = await self._peers.reach(
+            spec.head, spec.addresses, spec.port, request, _OPEN_TIMEOUT_S
+        )
+        if not isinstance(answer, UseOpened):
+            raise InvalidError(f"{spec.head} has sent an unexpected answer")
+        networks = range(min(len(spec.addresses), len(self._addresses)))
+        by_answer = sorted(networks, key=lambda network: spec.addresses[network] != address)
+        for network in by_answer:
+            try:
+                await self._connect_by(network, spec, wanted, answer)
+            except UnreachableError:
+                if network == by_answer[-1]:
+                    raise
+            else:
+                return
+
+    async def _connect_by(
+        self, network: int, spec: UseSpec, wanted: Reconnect, opened: UseOpened
+    ) -> None:
+        name = UseName(spec.volume, spec.number)
+        await self._kernel.initiator.connect(
+            PathName(name.as_extent(), spec.epoch, network, wanted.turn),
+            Endpoint(
+                network=network,
+                address=spec.addresses[network],
+                port=opened.port,
+                sector_bytes=spec.sector_bytes,
+            ),
+            opened.export_name,
+            spec.encryption,
+            spec.head,
+            self._addresses[network],
+            _NO_TIMEOUT,
+        )
+
+
+def _note_problem(work: _Work, name: UseName, raised: Exception) -> None:
+    error = as_vastsky_error(f"volume {name.volume}", raised)
+    if work.problem is None or work.problem.message != error.message:
+        log.warning("volume %s: %s", name.volume, error.message)
+    work.problem = error.with_traceback(None)
+
+
+def _explained(plan: UsePlan, work: _Work) -> UseStatus:
+    """Returns the status, corrected for the tasks that were running during the observation."""
+    status, problem = plan.status, work.problem
+    is_mapping = work.acting is not None and any(isinstance(a, CreateUse) for a in work.actions)
+    if status.condition is UseCondition.GONE and work.tasks():
+        status = msgspec.structs.replace(status, condition=UseCondition.DETACHING)
+    elif status.condition is UseCondition.ACTIVE and is_mapping:
+        status = msgspec.structs.replace(status, condition=UseCondition.ATTACHING)
+    if problem is None or not (plan.actions or plan.reconnect):
+        return status
+    return msgspec.structs.replace(
+        status, message=problem.message, error_code=problem.code, hint=problem.hint
+    )

@@ -1,0 +1,174 @@
+"""Executes the requests that concern shared volumes."""
+
+from collections.abc import Iterable
+
+import msgspec
+
+from vastskyd.manager.commands.copies import check_reported, older_release
+from vastskyd.manager.rules.hand_over import can_take_over
+from vastskyd.manager.rules.managers import managers_of
+from vastskyd.manager.rules.uses import end_attach_jobs, withdraw_use
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.uses import live_uses, use_on, with_state, with_use
+from vastskyd.model.api.requests import SetShared
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity, Volume
+from vastskyd.model.cluster.uses import USERS_MAX, UseState
+from vastskyd.model.errors import BusyError, ConflictError
+from vastskyd.model.ids import NodeId
+
+FEATURE = "sharing a volume"
+
+
+def set_shared(context: PlanningContext, request: SetShared) -> None:
+    volume = context.records.volume(request.volume)
+    if volume.shared is request.shared:
+        return
+    if (on := volume.user_attachment()) is not None:
+        raise BusyError(
+            f"volume {volume.name} is attached on {on.head}",
+            hint=f"detach it first: `vastskyctl volume detach {volume.name}`",
+        )
+    changed = msgspec.structs.replace(volume, shared=request.shared)
+    check_shared(context, changed)
+    context.records.put(changed)
+    message = f"volume {volume.name} is {'shared' if request.shared else 'no longer shared'}"
+    context.event(Severity.INFO, "shared-set", volume.id, message)
+
+
+def check_shared(context: PlanningContext, volume: Volume) -> None:
+    """Raises ConflictError if the volume cannot be shared. An older manager would revoke its uses,
+    and an older storage host would not record them for a rebuild of the database."""
+    if not volume.shared:
+        return
+    check_not_shared_and_served(volume)
+    online = (node for node in context.records.nodes if context.node_status[node].online)
+    check_releases(context, {*online, *managers_of(context.records.the_cluster())})
+
+
+def check_releases(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
+    statuses = {node: context.node_status[node] for node in sorted(nodes)}
+    known = (node for node, each in statuses.items() if each.online or each.report is not None)
+    if older := [node for node in known if not statuses[node].knows_sharing]:
+        check_reported(context, older)
+        raise older_release(older, FEATURE)
+
+
+def check_not_shared_and_served(volume: Volume) -> None:
+    if volume.shared and volume.serving is not None:
+        raise ConflictError(
+            f"volume {volume.name} cannot be both shared between hosts and served to clients",
+            hint=f"`vastskyctl volume set {volume.name} --no-shared` and `vastskyctl volume serve"
+            f" {volume.name} --stop` turn these off",
+        )
+
+
+def not_shared(volume: Volume) -> ConflictError:
+    return ConflictError(
+        f"volume {volume.name} is not shared",
+        hint=f"detach it, and run `vastskyctl volume set {volume.name} --shared`",
+    )
+
+
+def add_user(
+    context: PlanningContext, volume: Volume, on: Attachment, node: NodeId, *, also: bool
+) -> Job | None:
+    """Gives the host a use of a volume that has users. Returns None if the host is or becomes its
+    head, so that the request continues as an ordinary attach."""
+    own = use_on(volume, node)
+    if own is not None and own.state is UseState.DETACHING:
+        raise BusyError(
+            f"volume {volume.name} is detaching on {node}",
+            hint="wait for it to finish: `vastskyctl job list --running` shows its job",
+        )
+    if not also:
+        volume = _without_others(context, volume, node)
+    if own is None and len(live_uses(volume)) >= USERS_MAX:
+        raise ConflictError(
+            f"volume {volume.name} is attached on {USERS_MAX} hosts, which is the limit",
+            hint=f"detach it from one: `vastskyctl volume detach {volume.name} --from NODE`",
+        )
+    volume = volume if own is not None else with_use(volume, node)
+    if on.head == node:
+        is_ordinary = on.state is not AttachmentState.DETACHING
+    else:
+        is_ordinary = not (also or context.node_status[on.head].online)
+    if not (also or own or is_ordinary) and can_take_over(context, volume, node):
+        volume = msgspec.structs.replace(volume, move_to=node)
+    context.records.put(volume)
+    return None if is_ordinary else _job(context, JobKind.ATTACH, volume, node)
+
+
+def _without_others(context: PlanningContext, volume: Volume, node: NodeId) -> Volume:
+    """Revokes the uses of unreachable hosts. Raises BusyError if another one is reachable."""
+    others = [use for use in live_uses(volume) if use.node != node]
+    if online := [use.node for use in others if context.node_status[use.node].online]:
+        raise BusyError(
+            f"volume {volume.name} is attached on {', '.join(online)}",
+            hint=f"detach it there first: `vastskyctl volume detach {volume.name} --from"
+            f" {online[0]}`; or add --also, if its programs coordinate their access",
+        )
+    for use in others:
+        volume = with_state(volume, use, UseState.REVOKED)
+        message = f"volume {volume.name}: {use.node} is unreachable, and loses it to {node}"
+        context.event(Severity.WARNING, "use-revoked", volume.id, message)
+    return volume
+
+
+def remove_users(context: PlanningContext, volume: Volume, node: NodeId | None) -> Job:
+    """Starts detaching a volume that has users from one host, or from all."""
+    job = _job(context, JobKind.DETACH, volume, node)
+    for use in live_uses(volume):
+        if node in (None, use.node):
+            withdraw_use(context, context.records.volumes[volume.id], use)
+    if node is not None and use_on(volume, node) is None:
+        context.end_job(job, f"volume {volume.name} is not attached on {node}")
+    return context.records.jobs[job.id]
+
+
+def move_head(context: PlanningContext, volume: Volume, head: NodeId) -> Job:
+    """Requests a hand-over, and returns the job that ends when the users reach the new head."""
+    on = volume.user_attachment()
+    if not volume.shared:
+        raise not_shared(volume)
+    if on is None or not live_uses(volume):
+        raise ConflictError(
+            f"volume {volume.name} is not attached",
+            hint=f"attach it: `vastskyctl volume attach {volume.name} HEAD`",
+        )
+    jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
+    is_due = (volume.move_to or on.then or on.head) == head
+    if not is_due and (jobs or on.state is not AttachmentState.ATTACHED):
+        raise BusyError(
+            f"the head of volume {volume.name} is changing already",
+            hint="wait for it to finish: `vastskyctl job list --running` shows its job",
+        )
+    if not is_due and context.records.nodes[head].maintenance is not None:
+        raise ConflictError(
+            f"node {head} is in maintenance", hint=f"`vastskyctl node resume {head}` ends it"
+        )
+    volume = volume if is_due else msgspec.structs.replace(volume, move_to=head)
+    context.records.put(volume)
+    job = _job(context, JobKind.ATTACH, volume, None)
+    end_attach_jobs(context, volume)
+    return context.records.jobs[job.id]
+
+
+def _job(context: PlanningContext, kind: JobKind, volume: Volume, node: NodeId | None) -> Job:
+    """Returns the job that is running for this purpose, or a new one."""
+    for job in context.running_jobs(kind, subject=volume.id, node=node or ""):
+        return job
+    job = msgspec.structs.replace(context.start_job(kind, volume.id, volume.name), node=node or "")
+    context.records.put(job)
+    return job
+
+
+def cancel_shared_attach(context: PlanningContext, volume: Volume, job: Job) -> None:
+    """Withdraws a use that has no device yet, or a hand-over that has not begun."""
+    use = use_on(volume, NodeId(job.node))
+    if use is not None and use.state in (UseState.PENDING, UseState.ATTACHING):
+        withdraw_use(context, volume, use)
+    elif not job.node and volume.move_to is not None:
+        context.records.put(msgspec.structs.replace(volume, move_to=None))
+    else:
+        raise ConflictError(f"job {job.id} cannot be cancelled now: the volume's users wait for it")
