@@ -22,7 +22,7 @@ from vastskyd.dbus.job_objects import JobTracker
 from vastskyd.dbus.message_bus import Message, MessageFlag, Variant, error_reply
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef, display_name, ref_of
 from vastskyd.dbus.variants import members
-from vastskyd.model.api import requests
+from vastskyd.model.api import requests, views
 from vastskyd.model.errors import FailedError, UnreachableError, VastskyError
 from vastskyd.model.record import Record
 
@@ -130,6 +130,9 @@ class Service:
         request = method.parse(call.body, name).request
         if method.action is not None:
             request = await self._authorize(method, ref, call)
+        attachment = self._exported.get(ref) if ref and ref.kind is Kind.ATTACHMENT else None
+        if isinstance(attachment, views.LocalVolume) and attachment.shared:
+            request = msgspec.structs.replace(request, head=self._cluster.local().node)
         answer = await self._submit(request, call.sender or "")
         if isinstance(answer, requests.JobStarted) and answer.job.id:
             self._jobs.track(answer.job)

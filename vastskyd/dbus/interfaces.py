@@ -320,6 +320,18 @@ VOLUME = Interface(
             raises=(ConflictError, NotFoundError, UnreachableError),
         ),
         Method(
+            "Move", requests.MoveVolume,
+            "Moves the head of a shared volume. Its users keep their devices.",
+            Action.ATTACH_VOLUME, target=("volume",),
+            raises=(BusyError, ConflictError, NotFoundError, UnreachableError),
+        ),
+        Method(
+            "SetShared", requests.SetShared,
+            "Makes a detached volume shared, or exclusive again.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(BusyError, ConflictError, NotFoundError),
+        ),
+        Method(
             "SetStandby", requests.SetStandby,
             "Sets the volume's standby heads. An empty list disables failover.",
             Action.CHANGE_VOLUME, target=("volume",),
@@ -473,6 +485,8 @@ VOLUME = Interface(
         Property("Created", "created"),
         Property("Transport", "transport"),
         Property("Cache", "cache"),
+        Property("Shared", "shared"),
+        Property("Users", "users"),
         Property("Initiators", "initiators"),
         Property("Thin", "thin"),
         Property("Snapshots", "snapshots"),

@@ -75,7 +75,7 @@ def _legs(view: views.VolumeView) -> str:
 
 
 def show_volume(view: views.VolumeView) -> None:
-    thin = ", thin" if view.thin else ""
+    thin = (", thin" if view.thin else "") + (", shared" if view.shared else "")
     print_properties(
         (
             ("Volume", f"{view.name} ({view.id})"),
@@ -87,6 +87,7 @@ def show_volume(view: views.VolumeView) -> None:
             ("Health", health(view)),
             ("Tolerance", may_fail(view.tolerated_failures)),
             ("Head", f"{view.head} ({paint(view.attachment)})" if view.attachment else view.head),
+            ("Used on", _users(view)),
             ("Standby", ", ".join(view.standby)),
             ("Device", view.device),
             ("Transport", view.transport if view.transport is not Transport.NBD else ""),
@@ -145,6 +146,15 @@ def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
 def print_snapshots(snapshots: Iterable[tuple[str, views.SnapshotView]]) -> None:
     """Prints a table of snapshots, given as pairs of a volume name and a snapshot."""
     print_table(_SNAPSHOT_COLUMNS, [_snapshot_row(*each) for each in snapshots])
+
+
+def _users(view: views.VolumeView) -> str:
+    found = []
+    for user in view.users:
+        notes = [] if user.node == view.head else [f"through {view.head}"]
+        notes += [] if user.state == "attached" else [paint(user.state)]
+        found.append(f"{user.node} ({', '.join(notes)})" if notes else user.node)
+    return ", ".join(found)
 
 
 def _cache(view: views.VolumeView) -> str:

@@ -71,8 +71,9 @@ _COLUMNS = (
 def volume() -> None:
     """Create, attach, change and delete volumes.
 
-    A volume is attached to one node at a time, its head. It is divided into segments, and each
-    segment is stored on several legs: as complete copies, or striped with parity.
+    A volume is attached to one node at a time, its head; other nodes can use a shared volume
+    through it. It is divided into segments, and each segment is stored on several legs: as complete
+    copies, or striped with parity.
     """
 
 
@@ -83,6 +84,7 @@ volume.commands = LazyCommands(
         "serve": "volume.serve:serve",
         "grow": "volume.grow:grow",
         "rename": "volume.rename:rename",
+        "move": "volume.move:move",
         "delete": "volume.delete:delete",
         "snapshot": "volume.snapshot_aliases:snapshot",
         "clone": "volume.clone:clone",
@@ -210,6 +212,7 @@ class WithSize(click.Command):
 @option("--cache", field=requests.CreateVolume.cache, type=choice(CacheMode),
         default_text="the cluster's")  # fmt: skip
 @option("--thin", field=requests.CreateVolume.thin, is_flag=True)
+@option("--shared", field=requests.CreateVolume.shared, is_flag=True)
 @option("--attach", is_flag=True, help="Attach the new volume to this host.")
 @change_options
 @no_wait_option
@@ -222,6 +225,7 @@ def create(
     transport: str | None,
     cache: str | None,
     thin: bool,
+    shared: bool,
     attach: bool,
     options: RequestOptions,
     no_wait: bool,
@@ -259,6 +263,7 @@ def create(
         transport=Transport(transport) if transport else None,
         cache=CacheMode(cache) if cache else None,
         thin=thin,
+        shared=shared,
         **shape,
     )
     with connect() as client:
@@ -301,11 +306,18 @@ def explain(size: int, shape: Shape, as_json: bool) -> None:
 @any_name_argument
 @click.argument("head", required=False, callback=not_empty, shell_complete=head_names)
 @option("--force", field=requests.AttachVolume.force, is_flag=True)
+@option("--also", field=requests.AttachVolume.also, is_flag=True)
 @change_options
 @no_wait_option
 @json_option
 def attach(
-    name: str, head: str | None, force: bool, options: RequestOptions, no_wait: bool, as_json: bool
+    name: str,
+    head: str | None,
+    force: bool,
+    also: bool,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
 ) -> None:
     """Attach a volume as the block device /dev/vastsky/NAME.
 
@@ -317,22 +329,27 @@ def attach(
     Examples:
       vastskyctl volume attach data
       vastskyctl volume attach data head1
+      vastskyctl volume attach vm17 head2 --also
       vastskyctl volume attach data@monday
 
     With --json: Job.
+    \f
+    Without --also, a shared volume is refused while another reachable host uses it. Unreachable
+    hosts lose it, and their queued writes are never executed.
     """
     parent, snapshot = split_name(name)
     request: requests.ChangeRequest
-    if snapshot and (head or force):
+    if snapshot and (head or force or also):
+        surplus = head or ("--force" if force else "--also")
         raise click.UsageError(
-            f"{name} can only be attached on the head of volume {parent}: omit {head or '--force'}"
+            f"{name} can only be attached on the head of volume {parent}: omit {surplus}"
         )
     with connect() as client:
         if snapshot:
             request = requests.AttachSnapshot(volume=parent, snapshot=snapshot)
         else:
             where = NodeId(head) if head else this_head(client)
-            request = requests.AttachVolume(volume=name, head=where, force=force)
+            request = requests.AttachVolume(volume=name, head=where, force=force, also=also)
         start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
 
 
@@ -350,7 +367,7 @@ def failover(
 
     The current head is fenced: programs that use the volume there get I/O errors, and
     unacknowledged writes may be lost. If that head is online, the command asks for confirmation.
-    For a clean move, unmount and detach the volume instead.
+    For a clean move, unmount and detach the volume instead, or `volume move` a shared one.
 
     \b
     Example:

@@ -120,6 +120,9 @@ def _attach(client: "Client", name: str, me: str) -> Job | None:
     attached = view.attachment not in (None, AttachmentState.UNFENCED)
     if view.state is VolumeState.CREATING:
         raise UnreachableError(f"volume {name} is still being created")
+    if view.users:
+        _check_user(view, me)
+        return None
     if view.attachment is AttachmentState.DETACHING and view.head != me:
         raise UnreachableError(f"volume {name} is detaching on {view.head}")
     if attached and view.head != me:
@@ -133,16 +136,28 @@ def _attach(client: "Client", name: str, me: str) -> Job | None:
     return client.ask(requests.AttachVolume(volume=name, head=NodeId(me)), requests.JobStarted).job
 
 
+def _check_user(view: views.VolumeView, me: str) -> None:
+    """Only an administrator can decide that this host may join other users."""
+    if any(user.node == me for user in view.users):
+        return
+    raise BusyError(
+        f"volume {view.name} is attached on {', '.join(user.node for user in view.users)}",
+        hint=f"detach it there, or run `vastskyctl volume attach {view.name} {me} --also`",
+    )
+
+
 def _leave(client: "Client", name: str, deadline_s: float) -> None:
     job: Job | None = None
     while True:
         try:
             me = client.ask(requests.ShowLocal(), views.LocalView).node
             view = _view(client, name)
-            if not me or view.head != me:
+            is_user = any(user.node == me for user in view.users)
+            if not me or not (is_user if view.users else view.head == me):
                 return
             if job is None:
-                job = client.ask(requests.DetachVolume(volume=name), requests.JobStarted).job
+                request = requests.DetachVolume(volume=name, head=me if view.shared else "")
+                job = client.ask(request, requests.JobStarted).job
             job = _refresh(client, job)
             why = "this host has not detached it yet"
         except NotFoundError:

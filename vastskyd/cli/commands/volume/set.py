@@ -41,6 +41,7 @@ _KEEP = 24
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
 @option("--transport", field=requests.SetVolumeTransport.transport, type=choice(Transport))
 @option("--cache", field=requests.SetVolumeCache.cache, type=choice(CacheMode))
+@option("--shared/--no-shared", field=requests.SetShared.shared, default=None)
 @option("--snapshot-every", "every_s", field=requests.SetSnapshotSchedule.every_s,
         callback=optional_duration_s, metavar="TIME")  # fmt: skip
 @option("--keep", field=requests.SetSnapshotSchedule.keep, metavar="N",
@@ -58,6 +59,7 @@ def set_(
     legs: Legs,
     transport: str | None,
     cache: str | None,
+    shared: bool | None,
     every_s: float | None,
     keep: int | None,
     options: RequestOptions,
@@ -66,9 +68,9 @@ def set_(
 ) -> None:
     """Change a volume's copies, layout, legs, standby heads, transport, cache or snapshot schedule.
 
-    All settings can be changed online. New copies are synchronized in the background. When the
-    number of copies is reduced, copies on failing or retiring disks are removed first, then copies
-    that share a host or drive.
+    All settings except --shared can be changed online. New copies are synchronized in the
+    background. When the number of copies is reduced, copies on failing or retiring disks are
+    removed first, then copies that share a host or drive.
 
     \b
     Examples:
@@ -80,6 +82,7 @@ def set_(
       vastskyctl volume set data --no-standby
       vastskyctl volume set data --transport iscsi
       vastskyctl volume set data --cache write-back
+      vastskyctl volume set vm17 --shared
       vastskyctl volume set data --snapshot-every 1h --keep 24
 
     With --json: VolumeView; Job with --copies, --layout or --legs.
@@ -97,6 +100,8 @@ def set_(
     existing snapshots.
     """
     changes: dict[str, requests.ChangeRequest] = {}
+    if shared is not None:
+        changes["shared"] = requests.SetShared(volume=name, shared=shared)
     if standby or no_standby:
         heads = tuple(NodeId(head) for head in standby)
         changes["standby"] = requests.SetStandby(volume=name, heads=heads)
@@ -110,7 +115,7 @@ def set_(
     if (standby and no_standby) or not (changes or reshaped or scheduled):
         raise click.UsageError(
             "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
-            " --snapshot-every TIME, and either --standby HEAD or --no-standby"
+            " --shared, --snapshot-every TIME, and either --standby HEAD or --no-standby"
         )
     with connect() as client:
         if reshaped:
