@@ -28,7 +28,7 @@ from vastskyd.model.cluster.records import (
     Volume,
     VolumeState,
 )
-from vastskyd.model.device_names import parse_extent_uuid, volume_dm_name
+from vastskyd.model.device_names import is_base, parse_extent_uuid, volume_dm_name
 from vastskyd.model.errors import ExistsError, NotFoundError, UnreachableError, VastskyError
 from vastskyd.model.ids import DiskId, JobId, NodeId
 from vastskyd.model.ondisk.disk_metadata_slots import Current, choose
@@ -434,6 +434,12 @@ class SimCluster(DaemonCluster):
         )
 
 
+def _with_base(device: DmBlock) -> list[DmBlock]:
+    """Returns a volume's device, and its base if this is the head of a shared volume."""
+    paths = (path for link in device.below() for path in link.below())
+    return [device, *(p for p in paths if isinstance(p, DmBlock) and is_base(p.dm_name))]
+
+
 def _heard(task: asyncio.Task[Any]) -> None:
     if not task.cancelled():
         task.exception()
@@ -562,7 +568,7 @@ class Checker:
         return any(
             isinstance(block, DmBlock)
             and block.dm_name == dm_name
-            and isinstance(block.table, ThinTable)
+            and any(isinstance(each.table, ThinTable) for each in _with_base(block))
             for block in blocks.values()
         )
 
