@@ -14,7 +14,7 @@ from tests.tiers import long_except
 from vastskyd.manager.derived import desired_state
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
-from vastskyd.model.device_names import VolumeDeviceName, volume_dm_name
+from vastskyd.model.device_names import GUEST_SUFFIX, volume_dm_name
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError, NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import KIB, MIB, TIB
@@ -35,11 +35,11 @@ def guest(size_bytes: int = ODD_BYTES, **more: object) -> requests.CreateVolume:
     return requests.CreateVolume(name="v", size_bytes=size_bytes, for_guest=True, **more)
 
 
-def device(cluster: SimCluster, name: str = "v") -> tuple[int, bool]:
+def device(cluster: SimCluster, name: str = "v", host: str = "") -> tuple[int, bool]:
     """Returns the size of the volume's device, and whether its UUID hides it from udev."""
-    blocks = cluster.world.hosts[cluster.attached_on(name)].kernel.blocks.values()
+    blocks = cluster.world.hosts[host or cluster.attached_on(name)].kernel.blocks.values()
     (block,) = (each for each in blocks if getattr(each, "dm_name", "") == volume_dm_name(name))
-    return block.size_bytes, VolumeDeviceName.parse(block.uuid).for_guest
+    return block.size_bytes, block.uuid.endswith(GUEST_SUFFIX)
 
 
 def run_older(monkeypatch: pytest.MonkeyPatch, older: Collection[str]) -> None:
@@ -80,6 +80,22 @@ def test_size_stays_exact_through_growth_snapshots_and_clones(kind: str) -> None
         assert (await cluster.volume("x")).size_bytes == EFI_BYTES + 512
 
     simulate(body, lambda: shapes.converged(1, 3))
+
+
+@pytest.mark.parametrize("thin", [False, True], ids=["thick", "thin"])
+def test_shared_guest_disk_is_hidden_and_exact_on_all_users(thin: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(guest(EFI_BYTES, shared=True, thin=thin))
+        for host in ("n1", "n2"):
+            await cluster.do(requests.AttachVolume(volume="v", head=NodeId(host), also=True))
+        for size_bytes in (EFI_BYTES, EFI_BYTES + 512, ODD_BYTES):
+            await grow(cluster, size_bytes)
+            assert {device(cluster, host=each) for each in ("n1", "n2")} == {(size_bytes, True)}
+        assert await cluster.checker.write("n2", "v", 20)
+        await cluster.do(requests.DetachVolume(volume="v", head="n1"))
+        await cluster.checker.read_all("n2", "v")
+
+    simulate(body, lambda: shapes.converged(1, 2))
 
 
 def test_largest_volume_has_an_exact_size_on_two_hosts() -> None:

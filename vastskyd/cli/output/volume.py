@@ -75,8 +75,8 @@ def _legs(view: views.VolumeView) -> str:
 
 
 def show_volume(view: views.VolumeView) -> None:
-    thin = ", thin" if view.thin else ""
     exact = f" ({view.size_bytes} bytes)" if view.size_bytes % MIB else ""
+    thin = (", thin" if view.thin else "") + (", shared" if view.shared else "")
     print_properties(
         (
             ("Volume", f"{view.name} ({view.id})"),
@@ -90,6 +90,7 @@ def show_volume(view: views.VolumeView) -> None:
             ("Health", health(view)),
             ("Tolerance", may_fail(view.tolerated_failures)),
             ("Head", f"{view.head} ({paint(view.attachment)})" if view.attachment else view.head),
+            ("Used on", _users(view)),
             ("Standby", ", ".join(view.standby)),
             ("Device", view.device),
             ("Transport", view.transport if view.transport is not Transport.NBD else ""),
@@ -148,6 +149,15 @@ def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
 def print_snapshots(snapshots: Iterable[tuple[str, views.SnapshotView]]) -> None:
     """Prints a table of snapshots, given as pairs of a volume name and a snapshot."""
     print_table(_SNAPSHOT_COLUMNS, [_snapshot_row(*each) for each in snapshots])
+
+
+def _users(view: views.VolumeView) -> str:
+    found = []
+    for user in view.users:
+        notes = [] if user.node == view.head else [f"through {view.head}"]
+        notes += [] if user.state == "attached" else [paint(user.state)]
+        found.append(f"{user.node} ({', '.join(notes)})" if notes else user.node)
+    return ", ".join(found)
 
 
 def _cache(view: views.VolumeView) -> str:

@@ -15,7 +15,7 @@ from vastskyd.head.planning.actions import (
 from vastskyd.head.planning.clone_extents import byte_range
 from vastskyd.head.planning.clone_sources import before_step, plan_clone_sources, plan_removal
 from vastskyd.head.planning.layouts.contract import Draft
-from vastskyd.head.planning.observed import ObservedPool, kernel_name
+from vastskyd.head.planning.observed import ObservedPool, ObservedVolume, kernel_name
 from vastskyd.head.planning.pool_actions import (
     DeleteThin,
     MakePool,
@@ -31,6 +31,7 @@ from vastskyd.model.cluster.pools import (
     StepKind,
 )
 from vastskyd.model.device_names import (
+    BaseName,
     PoolName,
     SnapshotDeviceName,
     SourceName,
@@ -44,6 +45,17 @@ from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.units import align_up
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import PoolStatus, PoolTable
+
+
+def volume_names(
+    spec: VolumeSpec, seen: ObservedVolume | None = None
+) -> tuple[VolumeDeviceName, str]:
+    """Returns the identity and the device-mapper name of the volume's device. One that is `seen`
+    keeps its UUID, even if a rebuild of the manager's database has lost the volume's settings."""
+    if spec.shared:
+        return (base := BaseName(spec.id, spec.epoch)), base.dm_name()
+    name = VolumeDeviceName(spec.id, spec.epoch, (seen or spec).for_guest)
+    return name, volume_dm_name(spec.name)
 
 
 def pool_table(spec: VolumeSpec, devices: tuple[str, ...]) -> PoolTable:
@@ -70,13 +82,6 @@ def plain_bytes(spec: VolumeSpec) -> int:
     """
     before = takewhile(lambda segment: not segment.map_bytes, spec.segments)
     return min(spec.size_bytes, sum(segment.length_bytes for segment in before))
-
-
-def device_name(draft: Draft) -> VolumeDeviceName:
-    """Returns the name of the volume's device. An existing device keeps its UUID, even if a rebuild
-    of the manager's database has lost the volume's settings."""
-    spec, seen = draft.spec, draft.observed.volumes.get(draft.spec.id)
-    return VolumeDeviceName(spec.id, spec.epoch, (seen or spec).for_guest)
 
 
 def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
@@ -142,13 +147,13 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
     """Plans the volume's device, the pool's next steps, and then the devices of snapshots. A
     missing volume device is created after the steps, because nobody may write before them."""
     spec, volume = draft.spec, draft.observed.volumes.get(draft.spec.id)
-    dm_name = volume_dm_name(spec.name)
+    name, dm_name = volume_names(spec, volume)
     steps, size_bytes = _pending_steps(pool, seen), spec.size_bytes
     # A snapshot has the size at its request, so the volume must not grow before it is created.
     is_origin = any(step.kind is StepKind.SNAPSHOT and step.device == pool.device for step in steps)
     if volume is not None and is_origin:
         size_bytes = volume.size_bytes
-    mapped = MapThinVolume(device_name(draft), dm_name, seen.name, pool.device, size_bytes)
+    mapped = MapThinVolume(name, dm_name, seen.name, pool.device, size_bytes)
     if (volume is not None and volume.broken_off) or plan_removal(draft, pool):
         return
     if volume is not None and volume.dm_name != dm_name:

@@ -26,6 +26,7 @@ from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsDesiredState
+from vastskyd.model.state.use_state import UserSpec, UseSpec
 
 
 class ExtentPresence(StrEnum):
@@ -373,6 +374,8 @@ class VolumeSpec(SparseRecord):
         "for_guest": 2,
         "objects": 2,
         "journals": 2,
+        "shared": 2,
+        "users": 2,
     }
 
     id: VolumeId
@@ -394,6 +397,9 @@ class VolumeSpec(SparseRecord):
     objects: ObjectService | None = None
     journals: tuple[SegmentSpec, ...] = ()
     """The journals of its parity arrays. They are not mapped into the volume."""
+    shared: bool = False
+    """Its device is hidden, and is reached through uses."""
+    users: tuple[UserSpec, ...] = ()
 
     def active_segments(self) -> tuple[SegmentSpec, ...]:
         """Returns the data segments, and then the journals."""
@@ -410,9 +416,13 @@ class VolumeSpec(SparseRecord):
 class HeadDesiredState(SparseRecord):
     """The volumes that a head should run. It removes the devices of all other volumes."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"uses": 2}
+
     volumes: tuple[VolumeSpec, ...] = ()
     sync_rate_min_kib_s: int = 32_768
     sync_rate_max_kib_s: int = 200_000
+    uses: tuple[UseSpec, ...] = ()
+    """The shared volumes that this host uses. All other uses were revoked."""
 
 
 class NodeDesiredState(SparseRecord):
