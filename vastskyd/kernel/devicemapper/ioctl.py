@@ -14,7 +14,7 @@ from functools import cache
 import msgspec
 
 from vastskyd.kernel.ioctl import ioctl
-from vastskyd.model.device_names import SnapshotDeviceName, VolumeDeviceName
+from vastskyd.model.device_names import GUEST_SUFFIX, SnapshotDeviceName, UseName, VolumeDeviceName
 
 CONTROL = "/dev/mapper/control"
 
@@ -102,8 +102,8 @@ class Answer(msgspec.Struct, frozen=True):
 
 def udev_flags(uuid: str) -> UdevFlag:
     """Returns the udev flags for the device with this UUID."""
-    if (volume := VolumeDeviceName.parse(uuid)) is not None:
-        return UNPROBED if volume.for_guest else PUBLIC
+    if (VolumeDeviceName.parse(uuid) or UseName.parse(uuid)) is not None:
+        return UNPROBED if uuid.endswith(GUEST_SUFFIX) else PUBLIC
     return INTERNAL if SnapshotDeviceName.parse(uuid) is None else UNPROBED
 
 

@@ -5,6 +5,7 @@ import msgspec
 from vastskyd.manager.commands.copies import has_parity_volumes, older_release
 from vastskyd.manager.commands.guest_disks import check_new_managers
 from vastskyd.manager.commands.service_checks import check_service_managers
+from vastskyd.manager.commands.uses import check_releases
 from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import SetManagers
@@ -26,6 +27,8 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     check_service_managers(context, (node for node in wanted if node not in managers_of(cluster)))
     _check_features(context, wanted)
     check_new_managers(context, wanted)
+    if any(volume.shared for volume in context.records.volumes.values()):
+        check_releases(context, wanted)
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
         if is_same:

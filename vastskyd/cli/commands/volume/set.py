@@ -45,6 +45,7 @@ _KEEP = 24
 @option("--remove-label", "removed", field=requests.SetLabels.remove, multiple=True,
         metavar="LABEL")  # fmt: skip
 @option("--for-guest/--no-for-guest", field=requests.SetForGuest.for_guest, default=None)
+@option("--shared/--no-shared", field=requests.SetShared.shared, default=None)
 @option("--snapshot-every", "every_s", field=requests.SetSnapshotSchedule.every_s,
         callback=optional_duration_s, metavar="TIME")  # fmt: skip
 @option("--keep", field=requests.SetSnapshotSchedule.keep, metavar="N",
@@ -65,6 +66,7 @@ def set_(
     labels: tuple[str, ...],
     removed: tuple[str, ...],
     for_guest: bool | None,
+    shared: bool | None,
     every_s: float | None,
     keep: int | None,
     options: RequestOptions,
@@ -73,8 +75,8 @@ def set_(
 ) -> None:
     """Change a volume's copies, layout, legs, standby heads, labels or other settings.
 
-    All settings except --for-guest can be changed online. New copies are synchronized in the
-    background. When the number of copies is reduced, copies on failing or retiring disks are
+    All settings except --for-guest and --shared can be changed online. New copies are synchronized
+    in the background. When the number of copies is reduced, copies on failing or retiring disks are
     removed first, then copies that share a host or drive.
 
     \b
@@ -88,6 +90,7 @@ def set_(
       vastskyctl volume set data --transport iscsi
       vastskyctl volume set data --cache write-back
       vastskyctl volume set data --label owner=web --remove-label new
+      vastskyctl volume set vm17 --shared
       vastskyctl volume set data --snapshot-every 1h --keep 24
 
     With --json: VolumeView; Job with --copies, --layout or --legs.
@@ -109,6 +112,8 @@ def set_(
         changes["for-guest"] = requests.SetForGuest(volume=name, for_guest=for_guest)
     if labels or removed:
         changes["labels"] = requests.SetLabels(volume=name, add=labels, remove=removed)
+    if shared is not None:
+        changes["shared"] = requests.SetShared(volume=name, shared=shared)
     if standby or no_standby:
         heads = tuple(NodeId(head) for head in standby)
         changes["standby"] = requests.SetStandby(volume=name, heads=heads)
@@ -123,7 +128,7 @@ def set_(
         raise click.UsageError(
             "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
             " --label, --remove-label, --for-guest, --no-for-guest,"
-            " --snapshot-every TIME, and either --standby HEAD or --no-standby"
+            " --shared, --snapshot-every TIME, and either --standby HEAD or --no-standby"
         )
     with connect() as client:
         if reshaped:
