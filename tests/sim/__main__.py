@@ -23,6 +23,7 @@ from tests.sim import (
     power_storm,
     season,
     served_storm,
+    shared_storm,
     storm,
 )
 from tests.sim.season import Mode
@@ -32,6 +33,9 @@ STORMS = {
     "lossy": lossy_storm.run,
     "clones": clone_storm.run,
     "served": served_storm.run,
+    "shared-storm": shared_storm.SharedStorm.run_seed,
+    "shared-lossy": shared_storm.LossySharedStorm.run_seed,
+    "shared-parity": shared_storm.SharedParityStorm.run_seed,
     "parity-storm": storm.ParityStorm.run_seed,
     "parity-power": power_storm.PowerStorm.run_seed,
     "parity-lossy": lossy_storm.LossyParityStorm.run_seed,

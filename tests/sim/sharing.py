@@ -3,8 +3,10 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from msgspec.structs import replace
+
 from tests.sim import full_pass
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.test_cluster import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Role
@@ -29,6 +31,7 @@ TWO_HOSTS: Shape = {
     "h2": ((Role.MANAGER, Role.STORAGE, Role.HEAD), 1),
 }
 GRAINS = 24
+SLOW_COPIES = replace(POLICY, sync_rate_max_kib_s=1024, sync_rate_min_kib_s=1024)
 _WRITERS = 2
 
 
@@ -70,6 +73,7 @@ class Program:
         self.host = host
         self.name = name
         self.acknowledged = 0
+        self.may_fail: Callable[[], bool] = lambda: False
         self._cluster = cluster
         self._pause_s = pause_s
         self._reads = grains if own_reads else range(GRAINS)
@@ -87,9 +91,8 @@ class Program:
     def is_dead(self) -> bool:
         return self._was_killed or self._kernel.dead
 
-    @property
-    def has_ended(self) -> bool:
-        return self._task.done()
+    async def ended(self) -> None:
+        await asyncio.wait((self._task,))
 
     def _kill(self) -> None:
         self._was_killed = True
@@ -108,7 +111,9 @@ class Program:
                 self.acknowledged += works
                 if works and not self.is_dead:
                     works = await checker.read(self.host, self.name, rng.choice(self._reads))
-                assert works or self.is_dead, f"{self.host}: an I/O error on {self.name}"
+                assert works or self.is_dead or self.may_fail(), (
+                    f"{self.host}: an I/O error on {self.name}"
+                )
             except AssertionError as error:
                 world.failures.append(f"at {world.now_s():.1f} s: {error}")
                 return
@@ -127,9 +132,9 @@ class Program:
     def ask_to_stop(self) -> None:
         self._is_stopping = True
 
-    async def stop(self) -> None:
+    async def stop(self, within_s: float = 120.0) -> None:
         self.ask_to_stop()
-        await self._cluster.until(f"the program on {self.host} exits", 120, self._task.done)
+        await self._cluster.until(f"the program on {self.host} exits", within_s, self._task.done)
 
 
 class Rig:

@@ -199,7 +199,7 @@ class Storm:
             if self.lost:  # there is nobody to ask, and no telling what there is
                 await asyncio.sleep(1)
                 continue
-            request = next_request(self.cluster, rng, name, self.copies[name])
+            request = self._request(rng, name)
             self.world.log(f"asks for {request}")
             try:
                 async with asyncio.timeout(rng.uniform(1, 30)):
@@ -209,6 +209,9 @@ class Storm:
             except VastskyError as error:
                 self.world.log(f"is answered: {error.message}")
             await asyncio.sleep(rng.uniform(0, 15))
+
+    def _request(self, rng: random.Random, name: str) -> Record:
+        return next_request(self.cluster, rng, name, self.copies[name])
 
     async def _program(self, name: str, number: int) -> None:
         """Writes and reads where the volume is."""

@@ -11,6 +11,7 @@ from tests.sim.shares import new_share
 from tests.sim.sharing import (
     GRAINS,
     HEADS,
+    SLOW_COPIES,
     TWO_HOSTS,
     Rig,
     attach,
@@ -235,7 +236,7 @@ def test_snapshots_and_clones_follow_the_head() -> None:
         await cluster.checker.read_all("h1", "c")
         await rig.all_proceed()
 
-    run(body, policy=replace(POLICY, sync_rate_max_kib_s=1024, sync_rate_min_kib_s=1024))
+    run(body, policy=SLOW_COPIES)
 
 
 def test_maintenance_moves_the_head_under_io() -> None:

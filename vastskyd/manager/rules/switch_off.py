@@ -94,6 +94,8 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
             yield f"volume {volume.name} waits to move to {volume.move_to}"
         elif on is not None and volume.moved_from == node.id != on.head:
             yield f"volume {volume.name} is moving to {on.head}"
+        elif on is not None and volume.shared and on.then == node.id and not on.mending:
+            yield f"volume {volume.name} is moving to {on.then}"
     if plan.empty:
         yield from _remaining_data(context, node)
     if plan.forced:
