@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import pytest
@@ -93,6 +94,47 @@ def test_fault_at_every_step_of_a_hand_over(
             _hand_over(_AtStep(host, Fault(fault), number), kind)
         except AssertionError as error:
             raise AssertionError(f"step {number}, {point}: {error}") from error
+
+
+@dataclass
+class _Trigger:
+    """Calls `act` when h1 first reaches `point`."""
+
+    point: str
+    act: Callable[[], None]
+    has_fired: bool = False
+
+    def at(self, host: str, point: str, now_s: float) -> None:
+        if (host, point) == ("h1", self.point) and not self.has_fired:
+            self.has_fired = True
+            self.act()
+
+
+@pytest.mark.parametrize("point", ["uses.stop", "dm.flush"])
+@pytest.mark.parametrize("away", [1, 3], ids=["one-leg", "all-legs"])
+@pytest.mark.parametrize("kind", long_except(KINDS, "linear", "thin"))
+def test_disks_are_pulled_during_a_hand_over(kind: str, away: int, point: str) -> None:
+    async def body(rig: Rig) -> None:
+        hosts, pulled = rig.world.hosts, {}
+
+        def pull() -> None:
+            for name in _legs(rig)[:away]:
+                pulled[name] = hosts[name].pull(hosts[name].media[0].serial)
+
+        await rig.start("h1", "h2", **KINDS[kind])
+        for program in rig.programs.values():
+            program.may_fail = lambda: len(pulled) == len(_legs(rig))
+        rig.world.plan = _Trigger(point, pull)
+        moving = rig.cluster.spawn(ended(rig, move("h2")))
+        await asyncio.sleep(40)
+        assert pulled
+        for name, media in pulled.items():
+            hosts[name].insert(media)
+        await rig.all_proceed(within_s=120)
+        await moving
+        await rig.finish()
+
+    run(body)
 
 
 # --- the head fails ----------------------------------------------------------------------------

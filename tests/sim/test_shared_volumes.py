@@ -219,7 +219,7 @@ def test_snapshots_and_clones_follow_the_head() -> None:
         await cluster.do(requests.AttachSnapshot(volume="v", snapshot="first"))
         rig.world.hosts["h1"].mount("v@first")
         job = await ended(rig, move("h2"))
-        assert "stays on h1, where a snapshot is in use: mounted on /srv" in job.message
+        assert "stays on h1, where it is in use: mounted on /srv" in job.message
         await rig.all_proceed()
         rig.world.hosts["h1"].unmount("v@first")
         clone = await cluster.start_job(

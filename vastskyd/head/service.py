@@ -31,6 +31,7 @@ from vastskyd.head.planning.leg_paths import legs_changed, new_paths
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
+from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.scrubber import Scrubber
@@ -43,7 +44,7 @@ from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import LegName, PoolName
-from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, VastskyError
+from vastskyd.model.errors import BusyError, ConflictError, LateError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import HostInventory
@@ -445,6 +446,10 @@ class HeadRole:
                 if isinstance(action, UnmapVolume):
                     acted |= await self._unmap_volume(volume, action)
                     continue
+                if isinstance(action, ReleaseBase):
+                    await self._release_base(volume, action)
+                    acted = True
+                    continue
                 if isinstance(action, AddMember | FillMirror):
                     await self._resyncs.begin(action.extent, action.leg)
                 await action.run(self._kernel)
@@ -528,6 +533,14 @@ class HeadRole:
                 self._rates[device] = rate
 
     # --- volumes with users -------------------------------------------------------------
+
+    async def _release_base(self, volume: VolumeId, action: ReleaseBase) -> None:
+        """Reports a volume whose writes wait as in use. That ends the hand-over, so that they get
+        their legs or their space as usual."""
+        try:
+            await action.run(self._kernel)
+        except LateError:
+            self._users[volume] = ("its writes wait for a leg or for space",)
 
     async def _unmap_volume(self, volume: VolumeId, action: UnmapVolume) -> bool:
         """Removes the volume's device, or a snapshot's, unless it is in use. Returns whether the

@@ -88,9 +88,9 @@ def continue_hand_over(context: PlanningContext, volume: Volume, old: Attachment
 
 
 def refuse_hand_over(context: PlanningContext, volume: Volume, users: str) -> None:
-    """The head keeps the volume, because one of its snapshots is open there."""
+    """The head keeps the volume, because one of its snapshots is open there, or its writes wait."""
     head = volume.moved_from or "its head"
-    message = f"volume {volume.name} stays on {head}, where a snapshot is in use: {users}"
+    message = f"volume {volume.name} stays on {head}, where it is in use: {users}"
     _fail(context, volume, BusyError(message))
 
 
