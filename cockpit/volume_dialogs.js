@@ -129,7 +129,8 @@ export function detach(volume) {
         button: _("Detach"),
         intro: () => h("p", null, format(isMounted(volume)
             ? _("Stops the volume's services on $0, and unmounts it. Clients are blocked until it is attached again.")
-            : _("Removes the device from $0. Unmount it first: a volume that is in use cannot be detached."), volume.head)),
+            : _("Removes the device from $0. Unmount it first: a volume that is in use cannot be detached."),
+            volume.users?.map(user => user.node).join(", ") || volume.head)),
         request: () => volumeRequest(volume, "Detach"),
         command: () => ["volume", "detach", volume.name],
         success: () => format(_("Detached volume $0"), volume.name),

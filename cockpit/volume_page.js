@@ -16,6 +16,7 @@ import { jobsCard } from "./job_list.js";
 import { legState, volumeHealth } from "./labels.js";
 import { redundancyText, toleranceText } from "./layouts.js";
 import { serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
+import { sharingCard } from "./shared_volumes.js";
 import * as snapshotDialogs from "./snapshot_dialogs.js";
 import { startSampling, statisticsOf, stopSampling } from "./statistics.js";
 import { store } from "./store.js";
@@ -43,6 +44,7 @@ export function view({ volume, jobs, events }) {
         volume.device && performanceCard(volume),
         legsCard(volume),
         volume.journals?.length > 0 && card(_("Write journals"), { key: "journals" }, legsTable(_("Write journals"), volume.journals)),
+        sharingCard(volume),
         snapshotsCard(volume),
         volume.backups && backupsCard(volume),
         !dialogs.isMounted(volume) && iscsiCard(volume),

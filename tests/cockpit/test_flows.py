@@ -71,6 +71,33 @@ def test_first_cluster_disks_and_volume(single: SimulatedHost, show: Show) -> No
     assert single.do(lambda cluster: cluster.world.hosts["host1"].has_volume("data"))
 
 
+def test_shared_volume_gets_a_user_and_another_head(host: SimulatedHost, show: Show) -> None:
+    host.do(create("vm"))
+    page = show(host).go("volumes/vm")
+    page.click("Allow several hosts")
+    page.shows("vastskyctl volume set vm --shared")
+    page.click("Change")
+    page.shows("Several hosts can attach this volume.")
+    page.click("Attach")
+    page.shows("vastskyctl volume attach vm host1")
+    page.click("Attach")
+    page.shows("Attached volume vm to host1")
+    page.click("Attach to another host")
+    page.shows("mounted twice", "vastskyctl volume attach vm host2 --also")
+    page.click("Attach")
+    page.shows("Attached volume vm to host2")
+    page.click("Move head")
+    page.shows("vastskyctl volume move vm host2")
+    page.click("Move")
+    page.shows("Moved the head of volume vm to host2")
+    page.click("Detach: host1")
+    page.shows("vastskyctl volume detach vm --from host1")
+    page.click("Detach")
+    page.shows("Detached volume vm from host1")
+    hosts = host.do(lambda cluster: dict(cluster.world.hosts))
+    assert [name for name, each in hosts.items() if each.has_volume("vm")] == ["host2"]
+
+
 def test_manual_failover_from_a_dead_host(host: SimulatedHost, show: Show) -> None:
     host.do(create("web", attached="host3"))
     page = show(host).go()
