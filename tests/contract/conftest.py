@@ -20,6 +20,7 @@ _IN_GUEST = os.environ.get("VASTSKY_CONTRACT_WORLD") == "lab"
 _WORLD = "tests.contract.lab_world" if _IN_GUEST else "tests.sim.contract_world"
 _SUITES = (
     "test_dm.py",
+    "test_links.py",
     "test_mirror.py",
     "test_copying.py",
     "test_thin_pools.py",

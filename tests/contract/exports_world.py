@@ -27,7 +27,9 @@ from vastskyd.kernel.subprocesses import run
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.ids import NodeId
 from vastskyd.ports.transport import ExportServer, Target
+from vastskyd.ports.use_servers import UseServers
 from vastskyd.transports.nbd.target import QemuExports
+from vastskyd.transports.nbd.use_servers import QemuUseServers
 
 DEVICE_BYTES = 8 << 20
 
@@ -56,6 +58,12 @@ class ExportsWorld(Protocol):
 
     async def crash(self, head: NodeId) -> None:
         """The head's server is killed."""
+
+    def use_servers(self) -> UseServers:
+        """The servers of shared volumes, as a vastskyd that was just started has them."""
+
+    async def base(self) -> str:
+        """A device that they can export."""
 
 
 class _Client:
@@ -107,6 +115,13 @@ class QemuWorld:
     async def crash(self, head: NodeId) -> None:
         await self.systemd.stop(f"vastsky-export@{head}.service", kill=True)
 
+    def use_servers(self) -> UseServers:
+        ports = range(first := free_port(), first + 20)
+        return QemuUseServers(self._run / "vastsky", self._run / "credentials", self.systemd, ports)
+
+    async def base(self) -> str:
+        return self._devices[0]
+
     async def down(self) -> None:
         for client in self._clients:
             client.close()
@@ -135,10 +150,15 @@ class SystemdWorld(QemuWorld):
             await asyncio.sleep(0.1)
         raise AssertionError("systemd did not notice")
 
+    def use_servers(self) -> UseServers:
+        return QemuUseServers(Path("/run/vastsky"), Path("/run/credentials"), run)
+
     async def down(self) -> None:
         await super().down()
         for head in await self.exports.servers():
             await self.exports.stop_server(head)
+        for name in await self.use_servers().names():
+            await self.use_servers().stop(name)
 
 
 @asynccontextmanager

@@ -41,7 +41,7 @@ SUITES = {
     ),
     "parity": ("contract/test_md_parity.py", "contract/test_md_windows.py"),
     "dm": (
-        "contract/test_dm.py contract/test_dm_taken.py",
+        "contract/test_dm.py contract/test_dm_taken.py contract/test_links.py",
         "contract/test_mirror.py contract/test_copying.py",
     ),
     "thin": (
@@ -50,7 +50,8 @@ SUITES = {
         "contract/test_frozen_volumes.py contract/test_discards.py",
     ),
     "transports": (
-        "contract/test_nbd.py contract/test_exports.py transports/test_systemd_lab.py",
+        "contract/test_nbd.py contract/test_exports.py transports/test_systemd_lab.py"
+        " contract/test_use_servers.py",
         "contract/test_kernel_targets.py contract/test_served_volumes.py"
         " contract/test_slow_disk.py contract/test_late_writes.py",
     ),

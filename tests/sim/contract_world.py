@@ -13,15 +13,17 @@ from functools import partial
 from tests.contract.world import Served
 from tests.sim.refusing import refuse_writes
 from vastskyd.model.cluster.records import Encryption, Role
-from vastskyd.model.device_names import LegName, PathName
+from vastskyd.model.device_names import BaseName, LegName, PathName
 from vastskyd.model.errors import NotFoundError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import SLOT_OFFSETS_BYTES
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.model.units import GRAIN_BYTES, MIB
+from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Kernel
 from vastskyd.ports.transport import Export, ExportServer, Target
+from vastskyd.ports.use_servers import UseServers
 from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, Op, Patch, pieces
 from vastskyd.simulator.kernel.disks import DiskBlock, FakeMedia
@@ -292,6 +294,14 @@ class SimExportsWorld:
 
     async def crash(self, head: NodeId) -> None:
         self._store.kill_export_server(head)
+
+    def use_servers(self) -> UseServers:
+        return self._world.ports(self._store.name).kernel.use_servers
+
+    async def base(self) -> str:
+        name, parts = BaseName(VolumeId("0" * 24), 1), (LinearTarget(self.devices()[0], 0, MIB),)
+        dm = self._world.ports(self._store.name).kernel.dm
+        return await dm.ensure_linear(name.dm_name(), name.dm_uuid(), parts, public=True)
 
 
 @asynccontextmanager

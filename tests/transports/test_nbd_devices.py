@@ -7,8 +7,8 @@ import pytest
 
 from tests.kernel.calls_here import CallsHere
 from vastskyd.kernel import direct_io
-from vastskyd.model.device_names import PathName
-from vastskyd.model.ids import ExtentId
+from vastskyd.model.device_names import PathName, UseName
+from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.transports.nbd import initiator
 from vastskyd.transports.nbd.backend_identifier import format_path, parse_path
 from vastskyd.transports.nbd.initiator import LinuxNbd
@@ -21,6 +21,13 @@ NEXT = PathName(ExtentId("00000000000000e1"), 2, 0)
 def test_backend_identifier_keeps_the_cache_id(cache: str) -> None:
     name = PathName(FIRST.extent, 1, 0, 2, cache)
     assert parse_path(format_path(name)) == name
+
+
+def test_backend_identifier_keeps_the_use_of_a_shared_volume() -> None:
+    use = UseName(VolumeId("0123456789abcdef01234567"), 1007)
+    name = PathName(use.as_extent(), 3, 1, 2)
+    assert parse_path(format_path(name)) == name
+    assert (UseName.of_path(name), UseName.of_path(FIRST)) == (use, None)
 
 
 async def test_new_connection_does_not_inherit_the_dead_state_of_its_index(

@@ -9,7 +9,7 @@ import pytest
 from tests.kernel.loops import loop_device
 from tests.requirements import require_program
 from tests.udev.udevd import OURS, Udevd, private_udevd
-from vastskyd.model.device_names import VolumeDeviceName, volume_dm_name
+from vastskyd.model.device_names import BaseName, UseName, VolumeDeviceName, volume_dm_name
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.ondisk.disk_metadata import SLOT_MAGIC, SLOT_OFFSETS_BYTES
 from vastskyd.model.units import MIB
@@ -106,12 +106,13 @@ def links(udevd: Udevd, disk: str, directory: Path, name: str, uuid: str) -> set
     return {link for link in found.get("DEVLINKS", "").split() if "vastsky" in link}
 
 
+@pytest.mark.parametrize("uuid", [UUID, UseName(VOLUME, 3).dm_uuid()])
 def test_a_volume_has_links_by_its_name_and_by_its_id(
-    udevd: Udevd, disk: str, tmp_path: Path
+    udevd: Udevd, disk: str, tmp_path: Path, uuid: str
 ) -> None:
     rules = tmp_path / "rules"
     rules.mkdir()
-    assert links(udevd, disk, rules, volume_dm_name("data-1.x_y"), UUID) == {
+    assert links(udevd, disk, rules, volume_dm_name("data-1.x_y"), uuid) == {
         "/dev/vastsky/data-1.x_y",
         f"/dev/vastsky/by-id/{VOLUME}",
         f"/dev/disk/by-id/vastsky-{VOLUME}",
@@ -135,7 +136,9 @@ def test_an_internal_device_has_no_links_and_is_left_alone(
 ) -> None:
     rules = tmp_path / "rules"
     rules.mkdir()
-    for uuid in (f"VASTSKY-LEG-{VOLUME}-0-00000000000000e1-1", "VASTSKY-EXTENT-00000000000000e1"):
+    of_uses = (BaseName(VOLUME, 1).dm_uuid(), UseName(VOLUME, 1).link().dm_uuid())
+    leg = f"VASTSKY-LEG-{VOLUME}-0-00000000000000e1-1"
+    for uuid in (leg, "VASTSKY-EXTENT-00000000000000e1", *of_uses):
         assert links(udevd, disk, rules, "vastsky-leg-e1", uuid) == set()
         found = udevd.properties(disk, rules)
         assert found["SYSTEMD_READY"] == "0"
