@@ -79,9 +79,11 @@ async def test_introspection_lists_properties_and_methods(
     assert [line.split()[0] for line in said.splitlines() if "method" in line] == [
         ".AddShareUser", ".Attach", ".AttachSnapshot", ".Backup", ".Clone", ".Delete",
         ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".Failover",
-        ".GetStatistics", ".Grow", ".ListChanges", ".RemoveShareUser", ".Rename", ".Rollback",
+        ".GetStatistics", ".Grow", ".ListChanges", ".Move",
+        ".RemoveShareUser", ".Rename", ".Rollback",
         ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetCopies",
-        ".SetLayout", ".SetShare", ".SetSharePassword", ".SetSnapshotSchedule", ".SetStandby",
+        ".SetLayout", ".SetShare", ".SetSharePassword", ".SetShared",
+        ".SetSnapshotSchedule", ".SetStandby",
         ".SetTransport", ".Share", ".Snapshot", ".StopServing", ".Unshare",
     ]  # fmt: skip
 

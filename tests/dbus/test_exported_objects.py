@@ -208,6 +208,16 @@ async def test_signals_of_a_job(call: Call, cluster: FakeCluster, listener: List
     assert JOB in await managed(call)
 
 
+async def test_attachment_of_a_shared_volume_detaches_only_this_host(
+    call: Call, cluster: FakeCluster, listener: Listener
+) -> None:
+    shared = msgspec.structs.replace(LOCAL_VOLUME, shared=True, state="degraded")
+    cluster.change(volumes=(shared,))
+    await listener.until_told(ATTACHMENT, {"State": "degraded"})
+    await call("Detach", "a{sv}", [{}], OF_KIND[Kind.ATTACHMENT].name, ATTACHMENT)
+    assert [request.head for request in cluster.changes()] == ["m1"]
+
+
 async def test_failed_job_reports_its_error(
     call: Call, cluster: FakeCluster, listener: Listener, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -124,6 +124,8 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "Detach", "a{sv}", [{}], "attach-volume", DATA),
     (ObjectRef(Kind.ATTACHMENT, "v1").path, "Detach", "a{sv}", [{}], "attach-volume", DATA),
     (VOLUME, "Failover", "a{sv}", [{}], "failover-volume", DATA),
+    (VOLUME, "Move", "sa{sv}", ["m1", {}], "attach-volume", DATA),
+    (VOLUME, "SetShared", "ba{sv}", [True, {}], "change-volume", DATA),
     (VOLUME, "SetStandby", "asa{sv}", [["m1"], {}], "change-volume", DATA),
     (VOLUME, "Rename", "sa{sv}", ["new", {}], "change-volume", DATA),
     (VOLUME, "Grow", "ta{sv}", [1 << 30, {}], "change-volume", DATA),
