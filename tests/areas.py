@@ -50,7 +50,11 @@ AREAS = {
     "shares": Area(
         "share served/ serving.py volume_serv vastsky-smb@ vastsky-tickle@ vastsky-nfs@"
         " vastsky-mount@ vastsky-net@ vastsky-address@",
-        "/test_share /test_serve_",
+        "/test_share_ /test_shares_ /test_serve_",
+    ),
+    "shared": Area(
+        "uses.py use_ hand_over.py volume/move.py",
+        "kernel[dm] kernel[transports] /test_shared_volumes_",
     ),
     "objects": Area("object store_ stores.py vastsky-gateway@ vastsky-index@", "/test_objects_"),
     "backups": Area("backup", "/test_backups_"),

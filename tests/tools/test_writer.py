@@ -23,6 +23,7 @@ def arguments_in(tmp_path: Path, size: int = 0, filled: int = 0) -> argparse.Nam
         filled=filled,
         pause=0.0,
         first=0,
+        shift=0,
     )
 
 

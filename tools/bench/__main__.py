@@ -11,7 +11,17 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from tools.bench import control, data_path, parity, partners, rebuild, scale, shares, snapshots
+from tools.bench import (
+    control,
+    data_path,
+    parity,
+    partners,
+    rebuild,
+    scale,
+    shared,
+    shares,
+    snapshots,
+)
 from tools.bench.comparison import Disks
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.lab.lab import Lab
@@ -83,6 +93,7 @@ def main() -> int:
     parser.add_argument("--control", action="store_true", help="create, attach, detach, delete")
     parser.add_argument("--snapshots", action="store_true", help="snapshot write amplification")
     parser.add_argument("--shares", action="store_true", help="NFS and SMB throughput")
+    parser.add_argument("--shared", action="store_true", help="shared volumes, and hand-overs")
     parser.add_argument("--scale", action="store_true", help="manager load in a large cluster")
     parser.add_argument("--volumes", type=int, default=10_000, help="with --scale")
     parser.add_argument("--nodes", type=int, default=100, help="with --scale")
@@ -105,6 +116,9 @@ def main() -> int:
         return 0
     if options.snapshots:
         snapshots.run(options.deb, options.encryption)
+        return 0
+    if options.shared:
+        shared.run(options.deb, options.rounds, options.encryption)
         return 0
     if options.shares:
         shares.run(options.deb, options.rounds)

@@ -94,6 +94,7 @@ class Writer:
         slots: int = SLOTS,
         pause_s: float = PAUSE_S,
         filled_bytes: int = 0,
+        shift_bytes: int = 0,
     ) -> None:
         self.guest = guest
         self._tag = tag
@@ -103,6 +104,7 @@ class Writer:
         self._size = size
         self._pause_s = pause_s
         self._filled_bytes = filled_bytes
+        self._shift_bytes = shift_bytes
         self.notes = f"{NOTES}/{tag}"
         self._stop = f"{PROGRAMS}/stop-{tag}"
         self._running: Future[Result] | None = None
@@ -124,7 +126,7 @@ class Writer:
             f"rm -f {self._stop}; exec python3 {PROGRAMS}/writer.py write --notes {self.notes}"
             f" --stop {self._stop} --slots {self.slots} --first {self._first}"
             f" --pause {self._pause_s} --filled {self._filled_bytes} {size}"
-            f" {self._target}",
+            f" --shift {self._shift_bytes} {self._target}",
             timeout_s=WRITER_LIMIT_S,
         )
         return self
@@ -142,6 +144,7 @@ class Writer:
             slots=self.slots,
             pause_s=self._pause_s,
             filled_bytes=self._filled_bytes,
+            shift_bytes=self._shift_bytes,
         )
         moved._earlier = (*self._earlier, self)
         return moved
@@ -210,7 +213,7 @@ class Writer:
         reader.run(f"mkdir -p {NOTES}")
         reader.put(notes, b"".join(writer.guest.get(writer.notes) for writer in told))
         command = (
-            f"python3 {PROGRAMS}/writer.py verify --notes {notes}"
+            f"python3 {PROGRAMS}/writer.py verify --notes {notes} --shift {self._shift_bytes}"
             f" --slots {self.slots} --filled {self._filled_bytes} {self._target}"
         )
         result = reader.run(command, timeout_s=180, check=False)

@@ -10,7 +10,8 @@ was on its way.
 
 With parity, a torn write can also damage blocks that nobody wrote to. `fill` therefore gives each
 block of the first `--filled` bytes its own content. The places then lie in that range, even if the
-target grows, and `verify` checks all of it.
+target grows, and `verify` checks all of it. Without it, `--shift` lets several writers share a
+target.
 """
 
 import argparse
@@ -155,7 +156,7 @@ def write(arguments: argparse.Namespace) -> int:
         aligned[:] = make_block(number)
         offset = slot_offset(slot_of(number, arguments.slots), arguments.slots, target_bytes)
         begun = time.monotonic()
-        if os.pwritev(target, [aligned], offset) != BLOCK_BYTES:
+        if os.pwritev(target, [aligned], offset + arguments.shift) != BLOCK_BYTES:
             raise OSError(f"block {number} was cut short")
         os.fdatasync(target)
         os.write(notes, NOTE.pack(number, begun, time.monotonic()))
@@ -173,7 +174,8 @@ def verify(arguments: argparse.Namespace) -> int:
     lost = []
     wanted = last_acknowledged(arguments.notes, arguments.slots)
     for slot, number in sorted(wanted.items()):
-        os.preadv(target, [aligned], slot_offset(slot, arguments.slots, target_bytes))
+        offset = slot_offset(slot, arguments.slots, target_bytes)
+        os.preadv(target, [aligned], offset + arguments.shift)
         found = written_number(bytes(aligned))
         if found is None or found < number or slot_of(found, arguments.slots) != slot:
             lost.append({"slot": slot, "acknowledged": number, "found": found})
@@ -202,6 +204,7 @@ def main() -> int:
         made.add_argument("--filled", type=int, default=0, help="bytes; a multiple of 1 MiB")
         if name != "fill":
             made.add_argument("--slots", type=int, required=True)
+            made.add_argument("--shift", type=int, default=0, help="bytes added to each place")
         if name == "write":
             made.add_argument("--size", type=int, default=0, help="make a file of so many bytes")
             made.add_argument("--first", type=int, default=0, help="the first block's number")
