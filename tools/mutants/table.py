@@ -18,6 +18,7 @@ from tools.mutants import (
     quorum,
     recovery,
     running,
+    shared,
     stores,
     zeroing,
 )
@@ -33,6 +34,7 @@ MUTANTS = (
     *callers.MUTANTS,
     *connections.MUTANTS,
     *running.MUTANTS,
+    *shared.MUTANTS,
     *maintenance.MUTANTS,
     *managers.MUTANTS,
     *invariants.MUTANTS,
