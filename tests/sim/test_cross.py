@@ -56,11 +56,14 @@ DEFAULT_SAMPLE = {
     "three-managers/served/managers": DONE,
     "three-hosts-write-back/host-down/cache": DONE,
     "three-hosts-raid5/healthy/widen": REFUSED,
+    "two-hosts-shared/moving/snapshot": DONE,
+    "three-managers-shared/host-down/move": DONE,
 }
 # These complete the sample, but take several seconds each.
 LONG_SAMPLE = {
     "three-hosts-two-copies/with-snapshot/to-parity": DONE,
     "two-hosts-write-back-16t/healthy/maintain-peer": DONE,
+    "two-hosts-shared-16t/healthy/move": DONE,
     "three-hosts-raid5/host-down/maintain-peer": WAITS,
     "four-hosts-raid5-thin/widening/widen": DONE,
     "four-hosts-raid5-16t/healthy/narrow": DONE,

@@ -211,7 +211,30 @@ class Rename(Operation):
         await self.scenario.device_host()
 
 
-class Serve(Operation):
+class Move(Operation):
+    needs_hosts = needs_space = True
+
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return setup.shared
+
+    async def start(self) -> Job:
+        target = NodeId(self.scenario.peer)
+        return await self.cluster.start_job(
+            requests.MoveVolume(volume=self.scenario.name, head=target)
+        )
+
+    async def completed(self, job: Job | None) -> None:
+        await self.scenario.device_host()
+
+
+class _Serving(Operation):
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return not setup.shared
+
+
+class Serve(_Serving):
     def impossible(self) -> str:
         serving = self.cluster.state_of(self.scenario.name).serving
         return "is served as a mount" if serving and serving.mount else ""
@@ -228,7 +251,7 @@ class Serve(Operation):
         await self.cluster.until("the volume is served", 30, lambda: kernel.served)
 
 
-class ServeMount(Operation):
+class ServeMount(_Serving):
     def impossible(self) -> str:
         serving = self.cluster.state_of(self.scenario.name).serving
         return "is served over iSCSI" if serving and not serving.mount else ""
@@ -242,7 +265,7 @@ class ServeMount(Operation):
         await self.cluster.until("the volume is served", 30, self.scenario.is_served)
 
 
-class AdoptShare(Operation):
+class AdoptShare(_Serving):
     def impossible(self) -> str:
         serving = self.cluster.state_of(self.scenario.name).serving
         return "is served" if serving and not serving.share else ""
@@ -484,6 +507,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "backup": BackUp,
     "restore": Restore,
     "rename": Rename,
+    "move": Move,
     "serve": Serve,
     "serve-mount": ServeMount,
     "adopt-share": AdoptShare,

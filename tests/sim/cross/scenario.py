@@ -37,6 +37,7 @@ class Setup:
     layout: Layout = Layout.RAID1
     thin: bool = False
     write_back: bool = False
+    shared: bool = False
     size_bytes: int = 48 * MIB
     disks: int = 1
     # The names of its operations, if not all of them are worth their time.
@@ -91,6 +92,11 @@ SETUPS = {
     "two-hosts-write-back-16t": Setup(
         2, 2, write_back=True, size_bytes=16 * TIB, only=("grow", "cache", "maintain-peer")
     ),
+    "two-hosts-shared": Setup(hosts=2, copies=2, shared=True),
+    "three-managers-shared": Setup(
+        3, 3, managers=3, shared=True, thin=True, only=("move", "managers", *_ON_HOSTS)
+    ),
+    "two-hosts-shared-16t": Setup(2, 2, shared=True, size_bytes=16 * TIB, only=("move",)),
     "three-hosts-raid5": Setup(3, 3, layout=Layout.RAID5, only=(*_ON_SEGMENTS, *_ON_HOSTS)),
     "four-hosts-raid5-thin": Setup(
         4, 3, layout=Layout.RAID5, thin=True, only=("widen", "empty-head")
@@ -149,14 +155,21 @@ class Scenario:
             legs=setup.copies if setup.has_parity else 0,
             layout=setup.layout,
             thin=setup.thin,
+            shared=setup.shared,
             standby=tuple(map(NodeId, cluster.heads)) if setup.hosts > 1 else (),
         )
         await cluster.do(request, SETTLE_S)
         self._choose_hosts()
         await cluster.attach(self.name, self.head)
+        await self._add_users()
         # A thin volume keeps unwritten blocks, so that later writes need space.
         await self.overwrite(self.places[::4] if setup.thin else self.places)
         cluster.spawn(self._keep_writing())
+
+    async def _add_users(self) -> None:
+        """Attaches a shared volume on all hosts, including those that have lost it by fencing."""
+        for host in map(NodeId, self.cluster.heads if self.setup.shared else ()):
+            await self.cluster.do(requests.AttachVolume(volume=self.name, head=host, also=True))
 
     def _choose_hosts(self) -> None:
         if self.setup.hosts == 1:
@@ -175,6 +188,9 @@ class Scenario:
             head = self.cluster.attached_on(self.name)
             if not (self._is_writing and head):
                 continue
+            if self.setup.shared:
+                users = (n for n, host in self.world.hosts.items() if host.has_volume(self.name))
+                head = self.rng.choice([head, *users])
             await self.checker.write(head, self.name, self.rng.choice(self.places))
             self._is_reading = True
             try:
@@ -265,6 +281,7 @@ class Scenario:
                 jobs = await self.cluster.ask(requests.ListJobs(running=True))
             running = [f"{job.kind}: {job.message}" for job in jobs.jobs]
             raise AssertionError(f"unhealthy: {status.problems}, jobs {running}") from error
+        await self._add_users()
 
     async def verify(self) -> None:
         """Compares the volume, its snapshots and its clones with what is expected of them."""

@@ -50,6 +50,10 @@ class WithSnapshot(State):
 class Served(State):
     operation: type[Operation] = operations.Serve
 
+    @classmethod
+    def applies(cls, setup: Setup) -> bool:
+        return not setup.shared
+
     async def begin(self) -> None:
         serve = self.operation(self.scenario)
         await serve.start()
@@ -123,6 +127,10 @@ class HostDownWithSnapshot(HostDown):
 
 
 class HostDownWithMount(HostDown):
+    @classmethod
+    def applies(cls, setup: Setup) -> bool:
+        return setup.hosts > 1 and not setup.shared
+
     async def begin(self) -> None:
         await Mounted(self.scenario).begin()
         await super().begin()
@@ -279,6 +287,10 @@ class Widening(_Running):
         return setup.has_parity and setup.copies < setup.hosts
 
 
+class Moving(_Running):
+    operation = operations.Move
+
+
 class ChangingTransport(_Running):
     operation = operations.ChangeTransport
 
@@ -333,6 +345,7 @@ STATES: dict[str, type[State]] = {
     "backing-up": BackingUp,
     "changing-layout": ChangingLayout,
     "widening": Widening,
+    "moving": Moving,
     "changing-transport": ChangingTransport,
     "changing-managers": ChangingManagers,
     "rebuilding": Rebuilding,
