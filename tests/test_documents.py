@@ -120,5 +120,6 @@ def test_port_table_matches_the_code() -> None:
     fixed = {value for name, value in vars(network).items() if re.search(r"_PORT(_FIRST)?$", name)}
     fixed |= {value for name, value in vars(stores).items() if name.endswith("_PORT")}
     fixed.add(store_creation._PORT_FIRST)
+    fixed.add(network.USE_PORTS[0])
     documented = re.findall(r"^\| (\d+) ", (TOP / "docs/guide/planning.md").read_text(), re.M)
     assert set(map(int, documented)) == {*configurable, *fixed, members.PORT}

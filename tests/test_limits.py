@@ -15,6 +15,7 @@ from vastskyd.manager.state import new_segments
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
+from vastskyd.model.cluster import network, uses
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.network import ADDRESSES_MAX
 from vastskyd.model.cluster.object_services import SETS_MAX
@@ -83,6 +84,8 @@ EXPECTED = {
     "access keys per object store": str(KEYS_MAX),
     "locations per object store": str(LOCATIONS_MAX),
     "heads per volume": "1",
+    "hosts that use a shared volume": str(uses.USERS_MAX),
+    "remote uses per head": f"{len(network.USE_PORTS):,}",
     "finished jobs retained": str(JOBS_MAX),
     "events retained": f"{EVENTS_MAX:,}",
     "concurrent D-Bus calls per connection, user, host": (
