@@ -16,6 +16,7 @@ from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.guest_disks import GUEST_DISK_MIN_BYTES
 from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
+from vastskyd.model.cluster import network, uses
 from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.network import ADDRESSES_MAX
@@ -87,6 +88,8 @@ EXPECTED = {
     "access keys per object store": str(KEYS_MAX),
     "locations per object store": str(LOCATIONS_MAX),
     "heads per volume": "1",
+    "hosts that use a shared volume": str(uses.USERS_MAX),
+    "remote uses per head": f"{len(network.USE_PORTS):,}",
     "finished jobs retained": str(JOBS_MAX),
     "events retained": f"{EVENTS_MAX:,}",
     "concurrent D-Bus calls per connection, user, host": (

@@ -11,6 +11,7 @@ from tests.sim.shares import new_share
 from tests.sim.sharing import (
     GRAINS,
     HEADS,
+    SLOW_COPIES,
     TWO_HOSTS,
     Rig,
     attach,
@@ -218,7 +219,7 @@ def test_snapshots_and_clones_follow_the_head() -> None:
         await cluster.do(requests.AttachSnapshot(volume="v", snapshot="first"))
         rig.world.hosts["h1"].mount("v@first")
         job = await ended(rig, move("h2"))
-        assert "stays on h1, where a snapshot is in use: mounted on /srv" in job.message
+        assert "stays on h1, where it is in use: mounted on /srv" in job.message
         await rig.all_proceed()
         rig.world.hosts["h1"].unmount("v@first")
         clone = await cluster.start_job(
@@ -235,7 +236,7 @@ def test_snapshots_and_clones_follow_the_head() -> None:
         await cluster.checker.read_all("h1", "c")
         await rig.all_proceed()
 
-    run(body, policy=replace(POLICY, sync_rate_max_kib_s=1024, sync_rate_min_kib_s=1024))
+    run(body, policy=SLOW_COPIES)
 
 
 def test_maintenance_moves_the_head_under_io() -> None:

@@ -19,6 +19,7 @@ from tools.mutants import (
     quorum,
     recovery,
     running,
+    shared,
     stores,
     zeroing,
 )
@@ -35,6 +36,7 @@ MUTANTS = (
     *guest_disks.MUTANTS,
     *connections.MUTANTS,
     *running.MUTANTS,
+    *shared.MUTANTS,
     *maintenance.MUTANTS,
     *managers.MUTANTS,
     *invariants.MUTANTS,
