@@ -75,7 +75,7 @@ class Program:
         self.acknowledged = 0
         self.may_fail: Callable[[], bool] = lambda: False
         self._cluster = cluster
-        self._pause_s = pause_s
+        self.pause_s = pause_s
         self._reads = grains if own_reads else range(GRAINS)
         self._kernel = cluster.world.hosts[host].kernel
         self._device = device_of(cluster, host, name)
@@ -117,7 +117,7 @@ class Program:
             except AssertionError as error:
                 world.failures.append(f"at {world.now_s():.1f} s: {error}")
                 return
-            await asyncio.sleep(self._pause_s)
+            await asyncio.sleep(self.pause_s)
 
     async def proceeds(self, within_s: float = 60.0) -> None:
         enough = self.acknowledged + 2 * _WRITERS + 1

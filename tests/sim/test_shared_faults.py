@@ -111,26 +111,31 @@ class _Trigger:
 
 
 @pytest.mark.parametrize("point", ["uses.stop", "dm.flush"])
-@pytest.mark.parametrize("away", [1, 3], ids=["one-leg", "all-legs"])
+@pytest.mark.parametrize("how", ["disk-pulled", "all-cut-off"])
 @pytest.mark.parametrize("kind", long_except(KINDS, "linear", "thin"))
-def test_disks_are_pulled_during_a_hand_over(kind: str, away: int, point: str) -> None:
+def test_legs_fail_during_a_hand_over(kind: str, how: str, point: str) -> None:
     async def body(rig: Rig) -> None:
         hosts, pulled = rig.world.hosts, {}
 
-        def pull() -> None:
-            for name in _legs(rig)[:away]:
+        def strike() -> None:
+            name = _legs(rig)[0]
+            if how == "disk-pulled":
                 pulled[name] = hosts[name].pull(hosts[name].media[0].serial)
+            else:
+                rig.world.partition("s1", "s2", "s3")
 
         await rig.start("h1", "h2", **KINDS[kind])
         for program in rig.programs.values():
-            program.may_fail = lambda: len(pulled) == len(_legs(rig))
-        rig.world.plan = _Trigger(point, pull)
+            program.may_fail = lambda: kind == "linear"
+            program.pause_s = 0.5
+        trigger = rig.world.plan = _Trigger(point, strike)
         moving = rig.cluster.spawn(ended(rig, move("h2")))
-        await asyncio.sleep(40)
-        assert pulled
+        await asyncio.sleep(25)
+        assert trigger.has_fired
+        rig.world.heal()
         for name, media in pulled.items():
             hosts[name].insert(media)
-        await rig.all_proceed(within_s=120)
+        await rig.all_proceed()
         await moving
         await rig.finish()
 

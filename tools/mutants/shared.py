@@ -89,7 +89,7 @@ MUTANTS = (
         "a hand-over waits forever for a leg that the leaving head does not reconnect",
         "vastskyd/head/service.py",
         ('self._users[volume] = ("its writes wait for a leg or for space",)', "raise"),
-        f"{_FAULTS}disks_are_pulled_during_a_hand_over[linear-one-leg-dm.flush]",
+        f"{_FAULTS}legs_fail_during_a_hand_over[linear-disk-pulled-dm.flush]",
     ),
     _shared(
         "errors-withheld",

@@ -447,8 +447,7 @@ class HeadRole:
                     acted |= await self._unmap_volume(volume, action)
                     continue
                 if isinstance(action, ReleaseBase):
-                    await self._release_base(volume, action)
-                    acted = True
+                    acted |= await self._release_base(volume, action)
                     continue
                 if isinstance(action, AddMember | FillMirror):
                     await self._resyncs.begin(action.extent, action.leg)
@@ -534,13 +533,16 @@ class HeadRole:
 
     # --- volumes with users -------------------------------------------------------------
 
-    async def _release_base(self, volume: VolumeId, action: ReleaseBase) -> None:
+    async def _release_base(self, volume: VolumeId, action: ReleaseBase) -> bool:
         """Reports a volume whose writes wait as in use. That ends the hand-over, so that they get
-        their legs or their space as usual."""
+        their legs or their space as usual. Returns whether anything has changed."""
         try:
             await action.run(self._kernel)
         except LateError:
+            is_new = not self._users.get(volume)
             self._users[volume] = ("its writes wait for a leg or for space",)
+            return is_new
+        return True
 
     async def _unmap_volume(self, volume: VolumeId, action: UnmapVolume) -> bool:
         """Removes the volume's device, or a snapshot's, unless it is in use. Returns whether the
