@@ -2,6 +2,7 @@
 unless they are killed, or the volume itself has failed."""
 
 import asyncio
+import contextlib
 import random
 from functools import partial
 
@@ -13,14 +14,41 @@ from tests.sim.storm import CALM_S, GRAINS, NAMES, ParityStorm, Storm
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.device_names import UseName
+from vastskyd.model.errors import VastskyError
 from vastskyd.model.record import Record
 
 
 class SharedStorm(Storm):
+    storm_s = 120.0
+
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self._programs: list[Program] = []
         self._is_over = False
+
+    async def _storm(self) -> None:
+        """The first volume is in use from the start."""
+        rng, name = self.world.rng("start"), NAMES[0]
+        await self.cluster.do(self._request(rng, name))
+        for host in self.cluster.heads[:2]:
+            await self.cluster.do(attach(host, name, also=True))
+        await super()._storm()
+
+    def _more(self) -> list[asyncio.Task[None]]:
+        return [*super()._more(), self.cluster.spawn(self._restart_guests())]
+
+    async def _restart_guests(self) -> None:
+        """Cuts a host off, and takes a volume from it."""
+        rng = self.world.rng("guests")
+        while self.world.now_s() + 60 < self.ends_s and len(self.cluster.heads) > 1:
+            await asyncio.sleep(rng.uniform(5, 40))
+            old, new = rng.sample(self.cluster.heads[:2], 2)
+            self.world.partition(old)
+            await asyncio.sleep(rng.uniform(6, 10))
+            with contextlib.suppress(TimeoutError, VastskyError):
+                async with asyncio.timeout(rng.uniform(1, 10)):
+                    await self.cluster.do(attach(new, NAMES[0]))
+            self.world.heal()
 
     def _request(self, rng: random.Random, name: str) -> Record:
         usual, host = super()._request(rng, name), rng.choice(self.cluster.heads)

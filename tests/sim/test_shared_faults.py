@@ -112,7 +112,9 @@ class _Trigger:
 
 @pytest.mark.parametrize("point", ["uses.stop", "dm.flush"])
 @pytest.mark.parametrize("how", ["disk-pulled", "all-cut-off"])
-@pytest.mark.parametrize("kind", long_except(KINDS, "linear", "thin"))
+@pytest.mark.parametrize(
+    "kind", long_except(["raid1", "thin", "mirror", "linear", "raid5"], "linear")
+)
 def test_legs_fail_during_a_hand_over(kind: str, how: str, point: str) -> None:
     async def body(rig: Rig) -> None:
         hosts, pulled = rig.world.hosts, {}

@@ -210,8 +210,8 @@ MUTANTS = (
         "a head goes on with a stack of an older epoch",
         _LAYOUT,
         (
-            "if observed.epochs(spec.id) - {spec.epoch}:",
-            "if observed.epochs(spec.id) - {spec.epoch, 2}:",
+            "if observed.epochs(spec.id) - {spec.epoch} or",
+            "if observed.epochs(spec.id) - {spec.epoch, 2} or",
         ),
         f"{_AT_HEAD}::test_a_stack_of_an_older_epoch_is_taken_down_before_anything_else",
     ),

@@ -21,7 +21,10 @@ MUTANTS = (
         "progress-freeze-holds-suspend-lock",
         "a file system is frozen with the lock that an extension of its pool needs",
         "vastskyd/kernel/devicemapper/thin_pools.py",
-        ("return await freeze.freeze(place, sysfs.device_number(device))", "return None"),
+        (
+            "await freeze.freeze(place, sysfs.device_number(device), nested=not is_base(volume))",
+            "None",
+        ),
         "tests/kernel/test_thin_pools.py"
         "::test_volume_is_not_suspended_while_its_freeze_waits_for_space",
     ),

@@ -72,7 +72,7 @@ MUTANTS = (
         "running-leaves-anothers",
         "a host that goes down detaches a volume from the host that took it over",
         _HERE,
-        ("if not me or view.head != me:", "if not me or not view.head:"),
+        ("else view.head == me):", "else view.head):"),
         f"{_TAKEN}::test_the_volume_of_another_host_is_left_alone",
     ),
 )  # fmt: skip

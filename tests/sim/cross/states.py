@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 
 from tests.sim import stores
 from tests.sim.cross import operations
@@ -252,7 +253,7 @@ class _Running(State):
         if job is not None:
             async with asyncio.timeout(SETTLE_S):
                 job = await self.cluster.job(job)
-            if job.state is JobState.FAILED and "superseded" in job.message:
+            if job.state is JobState.FAILED and re.search("superseded|by a detach", job.message):
                 return
             assert job.state is JobState.DONE, f"the first operation failed: {job.message}"
         await self._first.completed(job)
