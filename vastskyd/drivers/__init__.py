@@ -1,0 +1,1 @@
+"""Attaches volumes on behalf of hypervisors, through the public requests."""

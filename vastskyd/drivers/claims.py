@@ -1,0 +1,199 @@
+"""Attaches a guest's volumes to this host, and detaches them.
+
+The manager decides who gets a volume, so a guest never runs twice whatever happens here. This
+module adds what an administrator would do: it waits, and it removes idle attachments.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import Final, Protocol, TypeVar
+
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.records import AttachmentState, VolumeState
+from vastskyd.model.errors import (
+    BusyError,
+    NotFoundError,
+    UnreachableError,
+    VastskyError,
+    from_code,
+)
+from vastskyd.model.ids import NodeId
+from vastskyd.model.record import Record
+
+A = TypeVar("A", bound=Record)
+
+CLAIM_TIMEOUT_S: Final = 180.0
+RELEASE_TIMEOUT_S: Final = 30.0
+DEAD_AFTER_S: Final = 30.0
+"""How long a host must be unreachable before it loses a volume. A restart of its daemon, or of the
+manager, takes less, and must not let a second start kill a running guest."""
+_POLL_S = 0.5
+_JOB_WAIT_S = 2.0
+_DETACHING = AttachmentState.DETACHING.value
+
+
+class Host(Protocol):
+    """This host, and its vastskyd."""
+
+    async def name(self) -> NodeId:
+        """Returns its name in the cluster. Raises InvalidError if it is not a head."""
+
+    async def ask(self, request: Record, answer: type[A]) -> A:
+        """Raises UnreachableError if vastskyd or the manager does not answer."""
+
+    def has_device(self, volume: str) -> bool:
+        """Returns whether the volume with this name has its device here."""
+
+
+class _NotYetError(Exception):
+    """The attempt should be repeated. The text says what it waits for."""
+
+
+async def claim(host: Host, volume: str, *, migrating: bool = False, beside: bool = False) -> None:
+    """Attaches the volume to this host, and waits for its device.
+
+    Other hosts keep it if its guest is `migrating` to this one, or if it is a shared volume and may
+    be used `beside` them. Otherwise raises BusyError if one of them uses it.
+    """
+    attempt = partial(_claim, host, volume, migrating=migrating, beside=beside)
+    await _retry(attempt, _deadline(CLAIM_TIMEOUT_S), f"volume {volume} was not attached")
+
+
+async def release(host: Host, volumes: Iterable[str], *, wait: bool) -> None:
+    """Detaches the volumes from this host, except those that are still in use. Tries all of them
+    before it raises the first error."""
+    deadline_s, errors = _deadline(RELEASE_TIMEOUT_S), []
+    for volume in volumes:
+        attempt = partial(_release, host, volume, wait=wait)
+        try:
+            with suppress(NotFoundError, BusyError):
+                await _retry(attempt, deadline_s, f"volume {volume} was not detached")
+        except VastskyError as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]
+
+
+async def _claim(
+    host: Host, volume: str, deadline_s: float, *, migrating: bool, beside: bool
+) -> None:
+    me, view = await _name(host), await _view(host, volume)
+    if view.service is not None:
+        raise BusyError(
+            f"volume {view.name} is served to clients, and cannot be the disk of a guest",
+            hint=f"`vastskyctl volume show {view.name}` shows its service",
+        )
+    if view.state is VolumeState.CREATING:
+        raise _NotYetError("it is still being created")
+    holders = _holders(view)
+    if holders.pop(me, "") == _DETACHING:
+        raise _NotYetError("it is detaching on this host")
+    also = (migrating and bool(holders)) or (beside and view.shared)
+    for node, state in () if also else holders.items():
+        await _take_from(host, view, node, state, deadline_s)
+    try:
+        job = await _start(host, requests.AttachVolume(volume=view.id, head=me, also=also))
+    except BusyError as error:  # it has changed hands since the view
+        raise _NotYetError(error.message) from error
+    await _finish(host, job, deadline_s)
+    if not host.has_device(view.name):
+        raise _NotYetError("its device has not appeared")
+
+
+def _holders(view: views.VolumeView) -> dict[str, str]:
+    """Returns the hosts that have the volume, each with the state of its attachment."""
+    if view.users:
+        return {user.node: user.state for user in view.users}
+    if view.attachment is None or view.attachment is AttachmentState.UNFENCED:
+        return {}
+    return {view.head: view.attachment.value}
+
+
+async def _take_from(
+    host: Host, view: views.VolumeView, node: str, state: str, deadline_s: float
+) -> None:
+    """Returns when an attach may take the volume from the node. A host that has rebooted still has
+    the disks of its guests, and a detach shows whether they are open."""
+    found = await _node(host, node)
+    if found.state != "online":
+        if found.unreachable_s < DEAD_AFTER_S and not found.lost:
+            raise _NotYetError(f"it is attached on {node}, which has just become unreachable")
+        return
+    if state == _DETACHING:
+        raise _NotYetError(f"it is detaching on {node}")
+    if not view.for_guest:
+        raise BusyError(
+            f"volume {view.name} is attached on {node}",
+            hint=f"if it is unused there, run `vastskyctl volume detach {view.name} --from {node}`",
+        )
+    job = await _start(host, requests.DetachVolume(volume=view.id, head=node))
+    try:
+        await _finish(host, job, deadline_s, needs=node)
+    except BusyError as error:
+        hint = f"its guest probably runs on {node}: shut it down there, or migrate it"
+        raise BusyError(error.message, hint=hint) from error
+
+
+async def _release(host: Host, volume: str, deadline_s: float, *, wait: bool) -> None:
+    me, view = await _name(host), await _view(host, volume)
+    if view.service is None and me in _holders(view):
+        job = await _start(host, requests.DetachVolume(volume=view.id, head=me))
+        if wait:
+            await _finish(host, job, deadline_s)
+
+
+def _deadline(timeout_s: float) -> float:
+    return asyncio.get_running_loop().time() + timeout_s
+
+
+async def _retry(attempt: Callable[[float], Awaitable[None]], deadline_s: float, what: str) -> None:
+    while True:
+        try:
+            return await attempt(deadline_s)
+        except _NotYetError as error:
+            if _deadline(_POLL_S) > deadline_s:
+                hint = "see `vastskyctl status` and `journalctl -u vastskyd`"
+                raise UnreachableError(f"{what} in time: {error}", hint=hint) from error
+        await asyncio.sleep(_POLL_S)
+
+
+async def _ask(host: Host, request: Record, answer: type[A]) -> A:
+    try:
+        return await host.ask(request, answer)
+    except UnreachableError as error:
+        raise _NotYetError(error.message) from error
+
+
+async def _name(host: Host) -> NodeId:
+    try:
+        return await host.name()
+    except UnreachableError as error:
+        raise _NotYetError(error.message) from error
+
+
+async def _view(host: Host, volume: str) -> views.VolumeView:
+    request = requests.ListVolumes(volume=volume, brief=True)
+    return (await _ask(host, request, views.VolumeList)).volumes[0]
+
+
+async def _node(host: Host, node: str) -> views.NodeView:
+    return (await _ask(host, requests.ListNodes(node=node), views.NodeList)).nodes[0]
+
+
+async def _start(host: Host, request: requests.ChangeRequest) -> Job:
+    return (await _ask(host, request, requests.JobStarted)).job
+
+
+async def _finish(host: Host, job: Job, deadline_s: float, needs: str = "") -> None:
+    """Waits for the job, and raises its error. `needs` is a node without which it cannot end; that
+    may have died a moment before it started."""
+    while job.state is JobState.RUNNING:
+        if _deadline(0) > deadline_s or (needs and (await _node(host, needs)).state != "online"):
+            raise _NotYetError(job.message)
+        request = requests.ShowJob(job=job.id, wait_s=_JOB_WAIT_S)
+        (job,) = (await _ask(host, request, views.JobList)).jobs
+    if job.state is JobState.FAILED:
+        raise from_code(job.error_code, job.message, job.hint)

@@ -1,0 +1,1 @@
+"""Implements libvirt's qemu hook."""
