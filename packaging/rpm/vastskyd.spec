@@ -82,6 +82,19 @@ This package contains vastsky-objects, which serves a directory through the S3
 and SpreadOSD protocols, without root or a cluster. In a cluster, the heads of
 an object store need it, and those of its index also need PostgreSQL.
 
+%package -n vastsky-libvirt
+Summary:        Cluster block storage: libvirt hook
+Requires:       python3-vastskyd = %{version}-%{release}
+Requires:       vastskyd
+Enhances:       libvirt-daemon-driver-qemu
+
+%description -n vastsky-libvirt
+Vastsky turns the disks of ordinary servers into logical volumes, mirrored over
+several storage servers and rebuilt automatically after a failure.
+
+This package contains a hook for libvirt's QEMU driver. It attaches a guest's
+volumes when the guest starts or migrates, and detaches them when it stops.
+
 %package -n python3-vastskyd
 Summary:        Cluster block storage: the Python modules
 
@@ -155,6 +168,12 @@ fi
 %postun
 %systemd_postun_with_restart vastskyd.service
 
+# libvirt looks for hooks only when it starts or reloads. Neither affects running guests.
+%post -n vastsky-libvirt
+for unit in libvirtd.service virtqemud.service; do
+    systemctl try-reload-or-restart "$unit" >/dev/null 2>&1 || :
+done
+
 %files -f vastskyd.lang
 %license LICENSE
 %{_bindir}/vastskyd
@@ -196,6 +215,14 @@ fi
 %{fish_completions_dir}/vastsky-objects.fish
 %{zsh_completions_dir}/_vastsky-objects
 %{_mandir}/man1/vastsky-objects.1*
+
+%files -n vastsky-libvirt
+%license LICENSE
+%{_bindir}/vastsky-libvirt-hook
+%dir %{_sysconfdir}/libvirt/hooks
+%dir %{_sysconfdir}/libvirt/hooks/qemu.d
+%config(noreplace) %{_sysconfdir}/libvirt/hooks/qemu.d/vastsky
+%{_mandir}/man1/vastsky-libvirt-hook.1*
 
 %files -n python3-vastskyd -f %{pyproject_files}
 %doc README.md

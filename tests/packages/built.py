@@ -10,6 +10,11 @@ import pytest
 
 TOOL_LIMIT_S = 300
 MAN_PAGES = Path(__file__).resolve().parents[2] / "docs/man"
+TOUCHED_UNITS = {
+    "vastskyd": {"vastskyd.service"},
+    "vastsky-libvirt": {"libvirtd.service", "virtqemud.service"},
+}
+"""The units that a package's scripts may start, stop or reload."""
 
 
 @dataclass(frozen=True)
@@ -43,7 +48,7 @@ def tool(*command: str | Path, may_fail: bool = False) -> str:
 
 def all_debs(debs: tuple[Path, ...]) -> tuple[Path, ...]:
     """Adds the optional packages, which the guests do not get."""
-    optional = ("cockpit-vastsky_*.deb", "vastsky-objects_*.deb")
+    optional = ("cockpit-vastsky_*.deb", "vastsky-objects_*.deb", "vastsky-libvirt_*.deb")
     return (*debs, *(deb for pattern in optional for deb in debs[0].parent.glob(pattern)))
 
 

@@ -12,7 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.packages.built import Package, all_debs, documents, documents_named, read_deb, tool
+from tests.packages.built import (
+    TOUCHED_UNITS,
+    Package,
+    all_debs,
+    documents,
+    documents_named,
+    read_deb,
+    tool,
+)
 from vastskyd.dbus.interfaces import INTERFACES
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -21,6 +29,7 @@ SPLIT = "0.2.0~"
 """Since then there are several; before there was one that had it all."""
 PAGES = "cockpit-vastsky"
 OBJECTS = "vastsky-objects"
+HOOK = "vastsky-libvirt"
 FOR_THE_CLIENT = {"reference/json.md", "reference/limits.md"}
 
 # Debian 12's lintian does not know Debian 13's policy, and asks for what 13's no longer does.
@@ -148,7 +157,7 @@ def test_dbus_man_page_is_complete(debs: tuple[Path, ...]) -> None:
 
 
 def test_split_packages_break_and_replace_the_old_one(packages: dict[str, Package]) -> None:
-    for name in packages.keys() - {"vastskyd", PAGES, OBJECTS}:
+    for name in packages.keys() - {"vastskyd", PAGES, OBJECTS, HOOK}:
         fields = packages[name].fields
         assert fields["Breaks"] == fields["Replaces"] == f"vastskyd (<< {SPLIT})"
 
@@ -165,7 +174,7 @@ def test_only_vastskyd_is_ever_started_or_stopped(packages: dict[str, Package]) 
     """The export units are the data path, and no upgrade may touch them."""
     for package in packages.values():
         touched = set(re.findall(r"[\w@.-]+\.(?:service|target|socket|slice)\b", package.scripts))
-        assert touched == ({"vastskyd.service"} if package.name == "vastskyd" else set())
+        assert touched == TOUCHED_UNITS.get(package.name, set())
     script = packages["vastskyd"].scripts
     assert "_dh_action=restart" in script
     assert re.findall(r"deb-systemd-invoke (\S+) '?([\w.@-]+)", script) == [
@@ -185,4 +194,5 @@ def test_what_is_in_use_is_not_removed(packages: dict[str, Package]) -> None:
 def test_configuration_is_a_conffile(packages: dict[str, Package]) -> None:
     changed = {name: package.configuration for name, package in packages.items()}
     assert changed.pop("vastskyd") == {"/etc/vastsky/vastskyd.toml"}
+    assert changed.pop(HOOK) == {"/etc/libvirt/hooks/qemu.d/vastsky"}
     assert not any(changed.values())

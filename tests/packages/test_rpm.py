@@ -6,7 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.packages.built import Package, all_debs, documents, installed, read_deb, read_rpm, tool
+from tests.packages.built import (
+    TOUCHED_UNITS,
+    Package,
+    all_debs,
+    documents,
+    installed,
+    read_deb,
+    read_rpm,
+    tool,
+)
 
 ROOT = Path(__file__).resolve().parents[2]
 SPEC = ROOT / "packaging/rpm/vastskyd.spec"
@@ -31,7 +40,7 @@ def test_rpmlint_finds_nothing(rpms: tuple[Path, ...]) -> None:
     sources = rpms[0].parent.glob("*.src.rpm")
     config = SPEC.with_name("rpmlint-outside-fedora.toml")
     said = tool("rpmlint", "--config", config, *rpms, *sources, SPEC, may_fail=True)
-    assert "7 packages and 1 specfiles checked" in said
+    assert "8 packages and 1 specfiles checked" in said
     found = re.findall(r"^\S+ [EW]: .*$", said, re.M)
     if said.count("rpmlint: 2.4."):
         found = [line for line in found if WRONG not in line]
@@ -66,7 +75,7 @@ def test_configuration_is_marked_noreplace(
 def test_only_vastskyd_is_ever_started_or_stopped(ours: dict[str, Package]) -> None:
     for package in ours.values():
         touched = set(re.findall(r"[\w@.-]+\.(?:service|target|socket|slice)\b", package.scripts))
-        assert touched == ({"vastskyd.service"} if package.name == "vastskyd" else set())
+        assert touched == TOUCHED_UNITS.get(package.name, set())
     assert "mark-restart-system-units vastskyd.service" in ours["vastskyd"].scripts
 
 
