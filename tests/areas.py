@@ -54,6 +54,7 @@ AREAS = {
     ),
     "objects": Area("object store_ stores.py vastsky-gateway@ vastsky-index@", "/test_objects_"),
     "backups": Area("backup", "/test_backups_"),
+    "libvirt": Area("vastskyd/drivers/ libvirt", "/test_libvirt_"),
     "disks": Area(
         "vastskyd/storage/ vastskyd/udev/ rules.d/ guest_disks.py /disk zeroing.py direct_io.py",
         "kernel[disks] /test_matrix_disk_ /test_4kn_ /test_single_ /test_neighbours_"
