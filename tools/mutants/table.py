@@ -20,6 +20,7 @@ from tools.mutants import (
     quorum,
     recovery,
     running,
+    shared,
     stores,
     zeroing,
 )
@@ -37,6 +38,7 @@ MUTANTS = (
     *libvirt.MUTANTS,
     *connections.MUTANTS,
     *running.MUTANTS,
+    *shared.MUTANTS,
     *maintenance.MUTANTS,
     *managers.MUTANTS,
     *invariants.MUTANTS,
