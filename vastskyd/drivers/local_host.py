@@ -24,7 +24,7 @@ class LocalHost:
         self._name = self._name or this_head(self._client)
         if not self._name:
             raise InvalidError(
-                "this host is not in a cluster", hint="join one with `vastskyctl join`"
+                "this host is not in a cluster", hint="join one with `vastskyctl join TOKEN`"
             )
         return self._name
 
