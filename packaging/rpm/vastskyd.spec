@@ -221,7 +221,7 @@ done
 %{_bindir}/vastsky-libvirt-hook
 %dir %{_sysconfdir}/libvirt/hooks
 %dir %{_sysconfdir}/libvirt/hooks/qemu.d
-%config(noreplace) %{_sysconfdir}/libvirt/hooks/qemu.d/vastsky
+%{_sysconfdir}/libvirt/hooks/qemu.d/vastsky
 %{_mandir}/man1/vastsky-libvirt-hook.1*
 
 %files -n python3-vastskyd -f %{pyproject_files}

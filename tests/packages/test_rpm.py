@@ -67,8 +67,9 @@ def test_files_match_the_debian_packages(
 def test_configuration_is_marked_noreplace(
     ours: dict[str, Package], debians: dict[str, Package]
 ) -> None:
-    for name, package in ours.items():
-        assert package.configuration == debians[name].configuration
+    """The libvirt hook is a program, which only Debian treats as configuration."""
+    for name in ours.keys() - {"vastsky-libvirt"}:
+        assert ours[name].configuration == debians[name].configuration
     assert "%config(noreplace) %{_sysconfdir}/vastsky/vastskyd.toml" in SPEC.read_text()
 
 
