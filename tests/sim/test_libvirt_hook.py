@@ -210,8 +210,9 @@ def test_start_is_not_mistaken_for_a_migration(
             monkeypatch.setattr(migrations, "NOTE_LIFE_S", 1e-9)
         elif then == "restore":
             await guest.hook("h2", "restore")
-        with pytest.raises(ConflictError if then == "failed-early" else BusyError):
+        with pytest.raises(VastskyError) as refusal:
             await guest.launch("h2", incoming=then == "restore")
+        assert refusal.type is (ConflictError if then == "failed-early" else BusyError)
         await settles_on(cluster, "h1")
         await verify(cluster, guest)
 
