@@ -22,7 +22,7 @@ from vastskyd.manager.state.placement import (
 from vastskyd.model.cluster.records import FailureDomain
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import DiskId, NodeId
-from vastskyd.model.ranges import free_ranges, with_range, without_range
+from vastskyd.model.ranges import difference, free_ranges, with_range
 from vastskyd.model.segment_layout import extent_length
 from vastskyd.model.units import GRAIN_BYTES, MIB, align_up
 
@@ -200,7 +200,7 @@ def test_ranges_are_sets_of_bytes(spans: list[tuple[int, int]], one: tuple[int, 
     for span in spans:
         joined = with_range(joined, span)
     assert grains(joined) == grains(spans)
-    assert grains(without_range(joined, one)) == grains(spans) - grains([one])
+    assert grains(difference((0, 200 * GRAIN_BYTES), joined, [one])) == grains(spans) - grains([one])
     assert grains(with_range(joined, one)) == grains(spans) | grains([one])
     assert grains(free_ranges((0, 200 * GRAIN_BYTES), spans)) == set(range(200)) - grains(spans)
 

@@ -121,8 +121,8 @@ MUTANTS = (
         "a range that an extent used is taken for zeros afterwards",
         _TURN,
         (
-            "clean = without_range(disk.clean, (placed.offset_bytes, end_bytes))",
-            "clean = disk.clean",
+            "disk.area_end_bytes), disk.clean, [span])",
+            "disk.area_end_bytes), disk.clean, [])",
         ),
         f"{_WIPES}::test_allocated_range_is_no_longer_clean",
     ),

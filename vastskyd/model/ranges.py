@@ -18,21 +18,6 @@ def free_ranges(area: tuple[int, int], used: Iterable[tuple[int, int]]) -> list[
     return free
 
 
-def without_range(
-    ranges: tuple[tuple[int, int], ...], hole: tuple[int, int]
-) -> tuple[tuple[int, int], ...]:
-    """Returns the ranges without the part that `hole` covers.
-
-    >>> without_range(((0, 10),), (2, 4))
-    ((0, 2), (4, 10))
-    """
-    start, end = hole
-    rest = []
-    for begin, stop in ranges:
-        rest += [(begin, min(stop, start)), (max(begin, end), stop)]
-    return tuple((begin, stop) for begin, stop in rest if stop > begin)
-
-
 def with_range(
     ranges: tuple[tuple[int, int], ...], more: tuple[int, int]
 ) -> tuple[tuple[int, int], ...]:

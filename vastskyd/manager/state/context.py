@@ -38,7 +38,7 @@ from vastskyd.model.cluster.smart import SmartLimits
 from vastskyd.model.cluster.stores import CertificateOrder, KeyPair
 from vastskyd.model.errors import TEXT_LENGTH_MAX, FailedError, NotFoundError, VastskyError
 from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId, JobId, NodeId, VolumeId
-from vastskyd.model.ranges import without_range
+from vastskyd.model.ranges import difference
 
 
 class Policy(msgspec.Struct, frozen=True):
@@ -346,8 +346,8 @@ class PlanningContext(msgspec.Struct, frozen=True):
             wipe_first=placed.wipe_first,
         )
         disk = self.records.disks[placed.disk]
-        end_bytes = placed.offset_bytes + placed.length_bytes
-        clean = without_range(disk.clean, (placed.offset_bytes, end_bytes))
+        span = (placed.offset_bytes, placed.offset_bytes + placed.length_bytes)
+        clean = difference((disk.area_start_bytes, disk.area_end_bytes), disk.clean, [span])
         self.records.put(extent)
         self.records.put(msgspec.structs.replace(disk, clean=clean))
         return extent
