@@ -200,7 +200,9 @@ def test_ranges_are_sets_of_bytes(spans: list[tuple[int, int]], one: tuple[int, 
     for span in spans:
         joined = with_range(joined, span)
     assert grains(joined) == grains(spans)
-    assert grains(difference((0, 200 * GRAIN_BYTES), joined, [one])) == grains(spans) - grains([one])
+    assert grains(difference((0, 200 * GRAIN_BYTES), joined, [one])) == grains(spans) - grains(
+        [one]
+    )
     assert grains(with_range(joined, one)) == grains(spans) | grains([one])
     assert grains(free_ranges((0, 200 * GRAIN_BYTES), spans)) == set(range(200)) - grains(spans)
 

@@ -303,6 +303,19 @@ def test_zeroing_resumes_after_a_power_cut_and_records_only_durable_zeros(seed: 
     loop.run(main())
 
 
+def test_host_reports_up_to_where_free_space_is_zeroed() -> None:
+    async def main() -> None:
+        async with enrolled() as host:
+            assert host.status.zeroed_end_bytes == FIRST * MIB
+            host.rate_bytes_s = MIB
+            await host.until(lambda: host.status.zeroed_bytes)
+            assert FIRST * MIB < host.status.zeroed_end_bytes <= min(host.grains_with(OLD)) * MIB
+            await host.until_state(ZeroingState.DONE)
+            assert host.status.zeroed_end_bytes == AREA.stop * MIB
+
+    loop.run(main())
+
+
 def test_rate_is_limited_and_metadata_is_written_once_a_minute() -> None:
     async def main() -> None:
         async with enrolled() as host:

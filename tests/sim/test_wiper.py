@@ -11,7 +11,7 @@ from vastskyd.manager.state.placement import PlacedExtent
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import DiskId
 from vastskyd.model.state.desired_state import ExtentPresence
-from vastskyd.model.state.reported_state import ExtentCondition
+from vastskyd.model.state.reported_state import DiskCondition, DiskStatus, ExtentCondition
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
 
 LONG = 100 * MIB  # more than one call to the disk wipes
@@ -80,3 +80,22 @@ def test_allocated_range_is_no_longer_clean() -> None:
     volume = context.records.volumes[VOLUME]
     context.new_extent(volume, 0, PlacedExtent(disk.id, 32 * MIB, 8 * MIB, False))
     assert context.records.disks[disk.id].clean == ((30 * MIB, 32 * MIB), (40 * MIB, 50 * MIB))
+
+
+def test_placement_prefers_reported_zeros_but_still_asks_for_a_wipe() -> None:
+    context = new_context(cluster((IN, IN)), head_statuses((ACTIVE, ACTIVE)))
+    disk, volume = context.records.disks[DiskId("d0")], context.records.volumes[VOLUME]
+    context.new_extent(volume, 0, PlacedExtent(disk.id, 50 * MIB, MIB, True))
+
+    def placed(zeroed_end_mib: int) -> tuple[int, bool]:
+        context.node_status[disk.node].disks[disk.id] = DiskStatus(
+            id=disk.id,
+            path=disk.path,
+            condition=DiskCondition.PRESENT,
+            zeroed_end_bytes=zeroed_end_mib * MIB,
+        )
+        extent = context.space_on(disk).copy().take(8 * MIB)
+        return extent.offset_bytes // MIB, extent.wipe_first
+
+    # The free ranges begin at 26 MiB and at 51 MiB. The second is smaller.
+    assert [placed(end) for end in (0, 30, 40, 63)] == [(at, True) for at in (51, 26, 26, 51)]

@@ -117,6 +117,16 @@ MUTANTS = (
         _RELEASED,
     ),
     mutant(
+        "zeroing-report-is-trusted",
+        "a report that may be outdated exempts a range from its wipe",
+        "vastskyd/manager/state/placement.py",
+        (
+            "length_bytes, not self._is_clean(start, length_bytes))",
+            "length_bytes, self._dirty_bytes(start, length_bytes) > 0)",
+        ),
+        "tests/sim/test_wiper.py::test_placement_prefers_reported_zeros_but_still_asks_for_a_wipe",
+    ),
+    mutant(
         "zeroing-average-estimate",
         "space that needs no wipe makes a creation seem fast",
         "vastskyd/manager/derived/job_progress.py",

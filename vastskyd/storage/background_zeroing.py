@@ -139,10 +139,11 @@ class BackgroundZeroing:
         work = self._work.get(status.id)
         if work is None:
             return status
-        state = self._state(work)
+        state, dirty = self._state(work), work.refresh().dirty
         return msgspec.structs.replace(
             status,
             zeroed_bytes=work.zeroed_bytes,
+            zeroed_end_bytes=dirty[0][0] if dirty else work.enrolled.description.area_end_bytes,
             zeroing=state,
             zeroing_error=work.error if state is ZeroingState.FAILED else "",
         )

@@ -12,7 +12,7 @@ from vastskyd.model.ids import NodeId
 def absent_spaces(context: PlanningContext) -> list[FreeSpace]:
     """Returns the free space of the disks whose hosts are unreachable or in maintenance."""
     return [
-        context.spaces.on(context.records, disk)
+        context.space_on(disk)
         for node in sorted(context.records.nodes)
         if not context.takes_extents(node)
         for disk in context.records.disks_of(node)

@@ -270,7 +270,12 @@ class PlanningContext(msgspec.Struct, frozen=True):
                 for disk in self.records.disks.values()
                 if disk.state is DiskState.ONLINE and self.takes_extents(disk.node)
             ]
-        return UsableSpaces(self.spaces, self.records, self.usable_disks[online])
+        return UsableSpaces(self.space_on, self.records, self.usable_disks[online])
+
+    def space_on(self, disk: Disk) -> FreeSpace:
+        """Returns the disk's free space. Callers must not modify it."""
+        status = self.node_status[disk.node].disks.get(disk.id)
+        return self.spaces.on(self.records, disk, 0 if status is None else status.zeroed_end_bytes)
 
     def takes_extents(self, node: NodeId) -> bool:
         """Returns whether the node can take new extents: it is online and not in maintenance."""
@@ -316,7 +321,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
                     chosen.add(node)
                     taken[rack] += 1
         return [
-            self.spaces.on(self.records, disk)
+            self.space_on(disk)
             for node in sorted(chosen)
             for disk in self.records.disks_of(node)
             if disk.state is DiskState.ONLINE

@@ -1,6 +1,6 @@
-"""Caches the free space of each disk until its record or its extents change."""
+"""Caches the free space of each disk until its record, its extents or its zeroed space change."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import overload
 
 import msgspec
@@ -32,7 +32,7 @@ class FreeSpaces:
         if len(self._known) > len(disks):
             self._known = {disk: known for disk, known in self._known.items() if disk in disks}
 
-    def on(self, records: ClusterState, disk: Disk) -> FreeSpace:
+    def on(self, records: ClusterState, disk: Disk, zeroed_end_bytes: int) -> FreeSpace:
         """Returns the disk's free space. The result is shared, and callers must not modify it."""
         node, extents = records.nodes[disk.node], records.indexes.on_disk.get(disk.id, ())
         known = self._known.get(disk.id)
@@ -41,9 +41,10 @@ class FreeSpaces:
             or known.disk is not disk
             or known.node is not node
             or known.extents is not extents
+            or known.space.zeroed_end_bytes != zeroed_end_bytes
         ):
-            known = _Known(disk, node, extents, _free_space(records, disk, node, extents))
-            self._known[disk.id] = known
+            space = _free_space(records, disk, node, extents, zeroed_end_bytes)
+            known = self._known[disk.id] = _Known(disk, node, extents, space)
         return known.space
 
 
@@ -52,8 +53,10 @@ class UsableSpaces(Sequence[FreeSpace]):
     thousands.
     """
 
-    def __init__(self, spaces: FreeSpaces, records: ClusterState, disks: list[DiskId]) -> None:
-        self._spaces = spaces
+    def __init__(
+        self, space_on: Callable[[Disk], FreeSpace], records: ClusterState, disks: list[DiskId]
+    ) -> None:
+        self._space_on = space_on
         self._records = records
         self._disks = disks
 
@@ -73,11 +76,15 @@ class UsableSpaces(Sequence[FreeSpace]):
         return map(self._on, self._disks)
 
     def _on(self, disk: DiskId) -> FreeSpace:
-        return self._spaces.on(self._records, self._records.disks[disk])
+        return self._space_on(self._records.disks[disk])
 
 
 def _free_space(
-    records: ClusterState, disk: Disk, node: Node, extents: tuple[ExtentId, ...]
+    records: ClusterState,
+    disk: Disk,
+    node: Node,
+    extents: tuple[ExtentId, ...],
+    zeroed_end_bytes: int,
 ) -> FreeSpace:
     used = (records.extents[extent] for extent in extents)
     ranges = ((each.offset_bytes, each.offset_bytes + each.length_bytes) for each in used)
@@ -88,6 +95,7 @@ def _free_space(
         EXTENTS_MAX - len(extents),
         disk.slow,
         is_ssd=disk.smart is not None and disk.smart.last.wear_percent is not None,
+        zeroed_end_bytes=zeroed_end_bytes,
     )
 
 

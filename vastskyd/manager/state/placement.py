@@ -74,7 +74,7 @@ class FreeSpace:
     """The free space of a disk. `free` and `clean` are sorted (start, end) ranges that do not
     touch; clean ones read as zeros. `extents_left` is how many more extents the disk's metadata can
     describe. A `slow` disk delays every write to its volumes. `is_ssd` is set only if that is
-    known."""
+    known. Free space below `zeroed_end_bytes` was zeroed according to the host's last report."""
 
     location: Location
     free: list[tuple[int, int]]
@@ -82,6 +82,7 @@ class FreeSpace:
     extents_left: int = EXTENTS_MAX
     slow: bool = False
     is_ssd: bool = False
+    zeroed_end_bytes: int = 0
     # Calculated once, because they are compared far more often than they change.
     free_bytes: int = field(init=False)
     largest_bytes: int = field(init=False)
@@ -103,15 +104,13 @@ class FreeSpace:
         return self.location.node
 
     def copy(self) -> "FreeSpace":
-        return FreeSpace(
-            self.location, list(self.free), self.clean, self.extents_left, self.slow, self.is_ssd
-        )
+        return dataclasses.replace(self, free=list(self.free))
 
     def take(self, length_bytes: int) -> "PlacedExtent":
-        """Takes an extent from the smallest range that holds it, preferably a clean one."""
+        """Takes an extent where the least has to be wiped, and then from the smallest range."""
         fitting = [(start, end) for start, end in self.free if end - start >= length_bytes]
         start, end = min(
-            fitting, key=lambda r: (not self._is_clean(r[0], length_bytes), r[1] - r[0], r[0])
+            fitting, key=lambda r: (self._dirty_bytes(r[0], length_bytes), r[1] - r[0], r[0])
         )
         placed = self.free.index((start, end))
         rest = [(start + length_bytes, end)] if end - start > length_bytes else []
@@ -119,6 +118,11 @@ class FreeSpace:
         self.extents_left -= 1
         self._measure()
         return PlacedExtent(self.disk, start, length_bytes, not self._is_clean(start, length_bytes))
+
+    def _dirty_bytes(self, start: int, length_bytes: int) -> int:
+        if self._is_clean(start, length_bytes):
+            return 0
+        return min(length_bytes, max(0, start + length_bytes - self.zeroed_end_bytes))
 
     def _is_clean(self, start: int, length_bytes: int) -> bool:
         return any(begin <= start and start + length_bytes <= end for begin, end in self.clean)

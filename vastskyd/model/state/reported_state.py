@@ -42,6 +42,7 @@ class DiskStatus(SparseRecord):
         "zeroed_bytes": 2,
         "zeroing": 2,
         "zeroing_error": 2,
+        "zeroed_end_bytes": 2,
     }
 
     id: DiskId
@@ -70,6 +71,9 @@ class DiskStatus(SparseRecord):
     """The free space that the disk's metadata records as zeroed."""
     zeroing: ZeroingState = ZeroingState.OFF
     zeroing_error: str = ""
+    zeroed_end_bytes: int = 0
+    """All free space below this offset is zeroed. It may be outdated, so it only guides placement.
+    """
 
 
 class DiskClaim(SparseRecord):
