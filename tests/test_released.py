@@ -444,7 +444,9 @@ def test_a_manager_of_the_release_reads_todays_records(
         for kind, entries in database(state / "manager.db").items()
     }
     read = released_program(version, program, cluster_backup(state))
-    assert list(lost([written, written], read)) == []
+    # A manager that lacks a disk's class takes it from the disk's metadata again.
+    dropped = lost([written, written], read)
+    assert [each for each in dropped if not re.search(r"\.disks\.\w+\.disk_class$", each)] == []
 
 
 @since_0_3

@@ -80,8 +80,9 @@ async def test_introspection_lists_properties_and_methods(
         ".AddShareUser", ".Attach", ".AttachSnapshot", ".Backup", ".Clone", ".Delete",
         ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".Failover",
         ".GetStatistics", ".Grow", ".ListChanges", ".RemoveShareUser", ".Rename", ".Rollback",
-        ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetCopies",
-        ".SetLayout", ".SetShare", ".SetSharePassword", ".SetSnapshotSchedule", ".SetStandby",
+        ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetClass",
+        ".SetCopies", ".SetLayout", ".SetLocalCopy",
+        ".SetShare", ".SetSharePassword", ".SetSnapshotSchedule", ".SetStandby",
         ".SetTransport", ".Share", ".Snapshot", ".StopServing", ".Unshare",
     ]  # fmt: skip
 

@@ -1,5 +1,6 @@
 """Compares what the manager does with what it would do if it looked at all volumes each time."""
 
+import math
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
@@ -12,6 +13,7 @@ from vastskyd.manager.derived.desired_state_builder import (
 )
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.service import Manager
+from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.indexes import Indexes
@@ -108,6 +110,7 @@ def _fresh_context(manager: Manager) -> PlanningContext:
         manager._context(),
         records=Transaction(manager._state),
         pending=PendingVolumes(),
+        balancing=Balancing(next_s=math.inf),  # it works by the clock, also on volumes at rest
         new_token="f".__mul__,
         job_timers=dict(manager._job_timers),
         condition_timers=dict(manager._condition_timers),

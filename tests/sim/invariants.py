@@ -200,7 +200,7 @@ class WritesProceed(_Invariant):
 
 class NoRebuildWithoutFault(_Invariant):
     """A leg leaves the in-sync set only after a fault of its host or of a head that had the volume.
-    New segments start with all copies, and legs move, unless there is a fault or maintenance."""
+    New segments start with all copies, and unmarked legs stay, except in faults or maintenance."""
 
     def __init__(self, cluster: SimCluster, faults: Faults) -> None:
         super().__init__(cluster, faults)
@@ -236,6 +236,7 @@ class NoRebuildWithoutFault(_Invariant):
         states = {leg.extent: leg.state for leg in before.legs}
         where = f"{volume.name}, segment {after.index}"
         has_surplus = len(after.legs) > volume.copies_of(after)
+        is_unasked = has_surplus and not any(leg.moving_to for leg in after.legs)
         for leg in after.legs:
             if leg.state in _COMPLETE:
                 continue
@@ -243,7 +244,7 @@ class NoRebuildWithoutFault(_Invariant):
                 disk = self._cluster.state().disk_of(leg.extent)
                 if disk is not None and disk.node not in faulty:
                     self._violated(f"{where}: the leg on {disk.node} is {leg.state}")
-            elif leg.extent not in states and has_surplus and self._is_calm(faulty):
+            elif leg.extent not in states and is_unasked and self._is_calm(faulty):
                 self._violated(f"{where}: a leg is being moved")
 
     def _is_calm(self, faulty: set[str]) -> bool:

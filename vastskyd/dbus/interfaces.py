@@ -23,7 +23,7 @@ from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
 
 _DISK_JOBS = (JobKind.ENROL, JobKind.RETIRE)
-_CLUSTER_JOBS = (JobKind.MANAGE, JobKind.TARGET, JobKind.VERIFY, JobKind.PRUNE)
+_CLUSTER_JOBS = (JobKind.REBALANCE, JobKind.MANAGE, JobKind.TARGET, JobKind.VERIFY, JobKind.PRUNE)
 
 
 def _progress(job: Job) -> float:
@@ -108,6 +108,16 @@ MANAGER = Interface(
         Method(
             "ExplainPlacement", requests.ExplainPlacement,
             "Reports whether a volume of this size would fit, with the reason for each disk.",
+        ),
+        Method(
+            "PlanRebalance", requests.PlanRebalance, "Estimates what Rebalance would move.",
+        ),
+        Method(
+            "Rebalance", requests.Rebalance,
+            "Moves legs from full disks to empty ones, and into the class of their volume. Returns"
+            " the running job if there is one.",
+            Action.CHANGE_CLUSTER,
+            raises=(ConflictError,),
         ),
         Method(
             "CreateVolume", requests.CreateVolume,
@@ -278,6 +288,11 @@ DISK = Interface(
             Action.MANAGE_DISKS, target=("disk",),
             raises=(ConflictError, NotFoundError),
         ),
+        Method(
+            "SetClass", requests.SetDiskClass, "Changes the disk's class. No data is moved.",
+            Action.MANAGE_DISKS, target=("disk",),
+            raises=(ConflictError, NotFoundError),
+        ),
     ),
     properties=(
         Property("Id", "id"),
@@ -294,6 +309,7 @@ DISK = Interface(
         Property("SectorBytes", "sector_bytes"),
         Property("Zeroed", "zeroed_bytes"),
         Property("Zeroing", "zeroing"),
+        Property("Class", "disk_class"),
     ),
 )  # fmt: skip
 
@@ -348,6 +364,19 @@ VOLUME = Interface(
             "Converts the volume to another layout or number of legs online, segment by segment.",
             Action.CHANGE_VOLUME, target=("volume",),
             raises=(ConflictError, NoSpaceError, NotFoundError),
+        ),
+        Method(
+            "SetClass", requests.SetVolumeClass,
+            "Changes the volume's class. The job completes when all legs are on disks of that"
+            " class.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(ConflictError, NoSpaceError, NotFoundError),
+        ),
+        Method(
+            "SetLocalCopy", requests.SetLocalCopy,
+            "Sets whether the volume keeps a copy on its head.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(ConflictError, NotFoundError),
         ),
         Method(
             "SetTransport", requests.SetVolumeTransport,
@@ -474,6 +503,8 @@ VOLUME = Interface(
         Property("Transport", "transport"),
         Property("Cache", "cache"),
         Property("Initiators", "initiators"),
+        Property("Class", "disk_class"),
+        Property("LocalCopy", "local_copy"),
         Property("Thin", "thin"),
         Property("Snapshots", "snapshots"),
         Property("SpaceBytes", "space_bytes"),

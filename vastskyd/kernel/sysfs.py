@@ -105,6 +105,11 @@ def sector_bytes(device_directory: Path) -> int:
     return int(attribute(whole(device_directory) / "queue" / "logical_block_size") or 0)
 
 
+def is_rotational(device_directory: Path) -> bool:
+    """Returns whether the kernel takes a disk, or the disk of a partition, for a rotating one."""
+    return attribute(whole(device_directory) / "queue" / "rotational") == "1"
+
+
 def sequence(device_directory: Path) -> str:
     """Returns the disk's sequence number, which the kernel never reuses and which changes with the
     medium. Empty if the disk was removed, or if the kernel is older than 5.15."""

@@ -34,6 +34,7 @@ from vastskyd.manager.probes import Probes
 from vastskyd.manager.record_store import RecordStore
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
 from vastskyd.manager.rules.rest import RestJudge, first_report_left_s
+from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.free_spaces import FreeSpaces
@@ -125,6 +126,7 @@ class Manager:
         self._pending = PendingVolumes()
         self._pending.add_all(self._state)
         self._spaces = FreeSpaces()
+        self._balancing = Balancing()
         self._rechecked: Iterator[VolumeId] = iter(())
         self._recheck_s = 0.0
         self._probes = Probes(
@@ -347,6 +349,7 @@ class Manager:
             unanswered=self._probes.unanswered,
             pending=self._pending,
             spaces=self._spaces,
+            balancing=self._balancing,
             networks_down=self._networks.down,
         )
 

@@ -28,6 +28,7 @@ _NODE = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 # With the longest volume name it fits the 127 bytes of a device-mapper name.
 _SNAPSHOT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,39}")
 _SNAPSHOT_CONTENT = re.compile(rf"[0-9a-f]{{{VOLUME_ID_DIGITS}}}\.[0-9]{{1,8}}")
+_CLASS_NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,31}")
 _VOLUME_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 
@@ -66,6 +67,17 @@ def volume_name(text: str) -> str:
             f"{text!r} is not a volume name",
             hint="use 1 to 64 letters (a to z), digits, dots, underscores and hyphens; begin with"
             " a letter or a digit",
+        )
+    return text
+
+
+def class_name(text: str) -> str:
+    """Validates the name of a disk class."""
+    if not _CLASS_NAME.fullmatch(text):
+        raise InvalidError(
+            f"{text!r} is not a class name",
+            hint="use 1 to 32 lower-case letters, digits and hyphens; begin with a letter or a"
+            " digit",
         )
     return text
 

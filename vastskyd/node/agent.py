@@ -278,7 +278,7 @@ class NodeAgent:
         parts["layouts"] = tuple(Layout)
         parts["knows_backups"] = parts["write_back"] = True
         parts["pools"] = parts["thin_clones"] = parts["mounts"] = True
-        parts["unzeroed_pools"] = True
+        parts["unzeroed_pools"] = parts["disk_classes"] = True
         parts["can_manage"] = self._can_manage()
         return self._revision_reported(), parts, self._watchdog.problems()
 

@@ -167,6 +167,7 @@ def _local_disk(
         volumes=info.volumes,
         smart=None if status.smart is None else smart_view(status.smart, info),
         sector_bytes=status.sector_bytes,
+        disk_class=spec.disk_class,
         device=kernel_path((status.path, *status.aliases)),
     )
     return with_zeroing(view, status)

@@ -266,6 +266,7 @@ class EnrolledDisks:
             cluster_name=self._cluster_name,
             area_start_bytes=AREA_START_BYTES,
             area_end_bytes=align_down(block.size_bytes) - MIB,
+            disk_class=spec.disk_class or _proposed_class(block),
         )
         # Both slots are written, so that no older metadata remains on the disk.
         first = await self._write(block.path, description, found)
@@ -351,6 +352,14 @@ class EnrolledDisks:
             enrolled.unsure = False
             enrolled.unstored = unstored_settings(description)
 
+    async def store_class(self, spec: DiskSpec) -> None:
+        """Writes the class to the disk's metadata, where a database rebuild finds it."""
+        enrolled = self.get(spec.id)
+        if enrolled is not None and spec.disk_class not in ("", enrolled.description.disk_class):
+            await self.describe(
+                spec.id, lambda now: msgspec.structs.replace(now, disk_class=spec.disk_class)
+            )
+
     async def verify(self, enrolled: EnrolledDisk) -> None:
         """Raises ConflictError if another program or host has replaced the disk's metadata."""
         known = enrolled.current
@@ -432,6 +441,7 @@ class EnrolledDisks:
             file=block.file,
             aliases=block.aliases,
             sector_bytes=block.sector_bytes,
+            disk_class=enrolled.description.disk_class or _proposed_class(block),
         )
 
     def candidates(self) -> tuple[CandidateStatus, ...]:
@@ -461,6 +471,10 @@ class EnrolledDisks:
                 return reason, _claim(self._present[disk].description)
         foreign = self._foreign.get(block.path, _Foreign(block.found))
         return foreign.reason, foreign.claim
+
+
+def _proposed_class(block: BlockDevice) -> str:
+    return "hdd" if block.rotational else "ssd"
 
 
 def _is_same(block: BlockDevice, before: BlockDevice) -> bool:

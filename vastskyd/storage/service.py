@@ -210,6 +210,9 @@ class StorageRole:
                 await self._converge_disk(disk_id, enrolled, extents, mapped)
         await self._unmap_unknown(desired, before.devices)
         await self._export(desired, left)
+        for disk in desired.disks:
+            with self._retried(f"class of disk {disk.path}"):
+                await self._enrolled.store_class(disk)
         after = await self._observe()
         report = self._report(desired, after)
         is_served = bool(after.exports or after.servers)

@@ -231,6 +231,7 @@ class LinuxDisks:
             file=below.file,
             sector_bytes=sysfs.sector_bytes(directory),
             sequence=sysfs.sequence(directory),
+            rotational=sysfs.is_rotational(directory),
         )
 
     async def _content(self, name: str, path: str, file: str) -> tuple[bool, str]:

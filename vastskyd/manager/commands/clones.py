@@ -155,6 +155,8 @@ def _new_volume(
         created_s=context.wall_s,
         sector_bytes=sector_bytes(context, source),
         transport=source.transport,
+        disk_class=source.disk_class,
+        local_copy=source.local_copy,
         cache=source.cache,
         auto_legs=source.auto_legs and not copies,
     )

@@ -19,6 +19,7 @@ from vastskyd.manager.state.conversion_space import conversion_shortage
 from vastskyd.manager.state.geometry import check_options, full_copies, legs_for
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.sector_sizes import sector_size_note
+from vastskyd.manager.state.shortage import class_note
 from vastskyd.model.api.requests import SetCopies, SetLayout
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
@@ -97,6 +98,7 @@ def _change(
     has_parity = uses_parity(changed)
     if has_parity and (shortage := conversion_shortage(context, changed)):
         message = f"cannot convert volume {volume.name} to {described(changed)}: {shortage}"
+        message += class_note(volume.disk_class)
         raise with_absences(context, NoSpaceError(message, hint=_space_hint(context)))
     _place(context, changed, more_copies=copies > volume.copies and not has_parity)
     return start_change(context, volume, context.records.volumes[volume.id])
@@ -127,7 +129,9 @@ def _place(context: PlanningContext, volume: Volume, *, more_copies: bool) -> No
         ):
             raise with_absences(context, _no_space(context, volume, segment))
     for segment in volume.segments:
-        if segment.layout is None and not add_missing_legs(context, volume.id, segment.index):
+        if segment.layout is None and not add_missing_legs(
+            context, volume.id, segment.index, strict=True
+        ):
             raise with_absences(context, _no_space(context, volume, segment))
 
 
@@ -256,7 +260,7 @@ def _no_space(context: PlanningContext, volume: Volume, segment: Segment) -> NoS
     policy = placement_policy(context, volume.copies, volume.layout)
     need = format_size(policy.leg_bytes(segment.length_bytes))
     where = "host" if context.failure_domain is FailureDomain.HOST else "drive"
-    alike = sector_size_note(context, volume)
+    alike = sector_size_note(context, volume) + class_note(volume.disk_class)
     if segment.layout is None:
         return NoSpaceError(
             f"no space for {policy.described} of volume {volume.name}: segment {segment.index} "

@@ -5,6 +5,7 @@ from vastskyd.manager.commands.store_guards import belongs_to
 from vastskyd.manager.commands.stores import stop_drain
 from vastskyd.manager.rules.attachment import begin_detach
 from vastskyd.manager.rules.backup_results import fail_task
+from vastskyd.manager.rules.balance import MOVING_JOBS, cancel_moves
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.disk_retirement import cancel_retirement
 from vastskyd.manager.rules.growth import give_up_growth
@@ -57,6 +58,9 @@ def cancel_job(context: PlanningContext, request: CancelJob) -> None:
         return
     if job.kind is JobKind.RETIRE:
         cancel_retirement(context, job, _CANCELLED)
+        return
+    if job.kind in MOVING_JOBS:
+        cancel_moves(context, job, _CANCELLED)
         return
     volume = context.records.volumes.get(VolumeId(job.subject))
     if volume is None or job.kind in _WHY_NOT:

@@ -3,6 +3,7 @@
 import msgspec
 
 from vastskyd.manager.commands.copies import has_parity_volumes, older_release
+from vastskyd.manager.commands.placement import check_placement_managers
 from vastskyd.manager.commands.service_checks import check_service_managers
 from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
 from vastskyd.manager.state.context import PlanningContext
@@ -30,6 +31,7 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     older = [node for node in reported if not context.node_status[node].knows_unzeroed_pools]
     if older and any(each.pool and each.pool.unzeroed for each in context.records.volumes.values()):
         raise older_release(older, "managing this cluster's thin pools")
+    check_placement_managers(context, reported)
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
         if is_same:

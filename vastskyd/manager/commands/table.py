@@ -17,6 +17,7 @@ from vastskyd.manager.commands import (
     managers,
     mounts,
     nodes,
+    placement,
     serving,
     share_users,
     shares,
@@ -100,6 +101,11 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.MaintainNode: maintenance.maintain_node,
         requests.ResumeNode: maintenance.resume_node,
         requests.RemoveNode: nodes.remove_node,
+        # Placement
+        requests.SetDiskClass: placement.set_disk_class,
+        requests.SetVolumeClass: placement.set_volume_class,
+        requests.SetLocalCopy: placement.set_local_copy,
+        requests.Rebalance: placement.rebalance,
         # The cluster
         requests.SetCopiesApart: nodes.set_copies_apart,
         requests.SetClusterCache: caches.set_cluster_cache,

@@ -12,6 +12,7 @@ from vastskyd.manager.commands.copies import (
     older_release,
 )
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
+from vastskyd.manager.commands.placement import check_new_placement
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.snapshots import (
     check_pools,
@@ -83,7 +84,8 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         check_raid456(context, *request.standby)
     if request.thin:
         check_pools(context, "a thin volume")
-    policy = placement_policy(context, copies, layout)
+    near = check_new_placement(context, request, layout)
+    policy = placement_policy(context, copies, layout, request.disk_class, near)
     place = place_widest if request.auto_legs else place_new
     pool = new_pool(context, request.size_bytes, request.standby) if request.thin else None
     placed, metadata_bytes = place(context, request.size_bytes, policy, pool)
@@ -101,6 +103,9 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         transport=transport,
         pool=pool,
         auto_legs=request.auto_legs,
+        disk_class=request.disk_class,
+        local_copy=request.local_copy,
+        home=near if request.local_copy else None,
         cache=request.cache or context.records.the_cluster().cache,
     )
     if request.cache is not None:  # the default falls back to write-through instead

@@ -89,6 +89,7 @@ def disk_spec(context: PlanningContext, disk: Disk) -> DiskSpec:
         failing=disk.smart_ignored,
         automatic=disk.automatic,
         info=manager_disk_info(context, disk),
+        disk_class=disk.disk_class,
     )
 
 

@@ -13,6 +13,7 @@ from vastskyd.manager.derived.backup_progress import missing_head, queue_note, r
 from vastskyd.manager.rules.attachment import is_interrupted
 from vastskyd.manager.rules.attachment_states import awaited_source, fenced_legs
 from vastskyd.manager.rules.backup_tasks import own_volume
+from vastskyd.manager.rules.balance import moves_of
 from vastskyd.manager.rules.copy_changes import missing_bytes, wait_for_space
 from vastskyd.manager.rules.disk_retirement import retirement_progress
 from vastskyd.manager.rules.maintenance import maintenance_progress
@@ -23,6 +24,7 @@ from vastskyd.manager.state.backups import JOB_KINDS
 from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
+from vastskyd.manager.state.marks import new_legs, targets_of
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
 from vastskyd.manager.state.store_status import current_report, part_state
 from vastskyd.manager.state.stores import part_name, store_of
@@ -339,6 +341,29 @@ def _scrub(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     return done_bytes, _head_obstacle(context, volume) or message or action
 
 
+def _moving(context: PlanningContext, job: Job) -> Progress:
+    """The job's record counts a move as done when it is marked."""
+    moves, done_bytes = moves_of(context, job), job.done_bytes
+    copying, others = [], []
+    for volume, segment in moves:
+        if not targets_of(segment):
+            hosts = _hosts(context, segment.in_sync())
+            others.append(f"waiting for {hosts} to record the new set of legs")
+            continue
+        new = [leg.extent for leg in new_legs(context, segment)]
+        statuses = leg_statuses(context, volume)
+        found = [statuses[extent] for extent in new if extent in statuses]
+        if not any(each.condition is LegCondition.ACTIVE for each in found):
+            done_bytes -= segment.length_bytes - max((s.done_bytes for s in found), default=0)
+        if new:
+            copying.append(f"volume {volume.name}: {_copying(context, volume, new)}")
+        else:
+            others.append(_waiting_for_head(context, volume, f"move a leg of {volume.name}"))
+    more = f" ({len(moves)} moves are in progress)" if len(moves) > 1 else ""
+    planning = context.balancing.waits.get(job.id) or "choosing the next legs to move"
+    return max(0, done_bytes), next(iter(copying + others), planning) + more
+
+
 def _enrol(context: PlanningContext, job: Job) -> Progress:
     disk = context.records.disks.get(DiskId(job.subject))
     if disk is None:
@@ -391,6 +416,8 @@ _PROGRESS: Final[Mapping[JobKind, _Describe]] = {
     JobKind.REBUILD: _of_volume(_rebuild),
     JobKind.SCRUB: _of_volume(_scrub),
     JobKind.CHANGE: _of_volume(_change),
+    JobKind.REBALANCE: _moving,
+    JobKind.RELOCATE: _moving,
     JobKind.GROW: _of_volume(_grow),
     JobKind.SNAPSHOT: _of_volume(_snapshot),
     JobKind.CLONE: _of_volume(_change),

@@ -3,7 +3,14 @@
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from vastskyd.manager.derived import backup_views, share_views, store_views, views, volume_views
+from vastskyd.manager.derived import (
+    backup_views,
+    placement_views,
+    share_views,
+    store_views,
+    views,
+    volume_views,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.record import Record
@@ -19,4 +26,5 @@ QUERIES: Final[Mapping[type[Record], Callable[[PlanningContext, Any], Record]]] 
     requests.ListJobs: views.list_jobs,
     requests.ListEvents: views.list_events,
     requests.ExplainPlacement: views.explain_placement,
+    requests.PlanRebalance: placement_views.plan_rebalance,
 }

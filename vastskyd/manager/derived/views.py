@@ -25,6 +25,7 @@ from vastskyd.manager.derived.health import (
     unreached_notes,
 )
 from vastskyd.manager.derived.job_progress import with_progress
+from vastskyd.manager.derived.placement_views import placement_notes
 from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuild_start_s, worst_of
 from vastskyd.manager.derived.space import space_of
 from vastskyd.manager.derived.versions import version_notes, version_of
@@ -35,9 +36,10 @@ from vastskyd.manager.rules.maintenance import (
 )
 from vastskyd.manager.state.capacity import explain_volume
 from vastskyd.manager.state.context import PlanningContext, names_of, node_paths, placement_policy
+from vastskyd.manager.state.disk_classes import check_class
 from vastskyd.manager.state.geometry import wanted_geometry
 from vastskyd.manager.state.placement import FreeSpace
-from vastskyd.manager.state.shortage import format_largest_size
+from vastskyd.manager.state.shortage import class_note, format_largest_size
 from vastskyd.model.api.disk_view import (
     CANDIDATE,
     candidate_view,
@@ -168,6 +170,7 @@ def _notes(context: PlanningContext) -> tuple[str, ...]:
         *version_notes(context),
         *colocation_notes(context),
         *spare_host_notes(context),
+        *placement_notes(context),
         *network_notes(context),
         *unreached_notes(context),
         *maintenance_notes(context),
@@ -335,6 +338,7 @@ def _disk_view(context: PlanningContext, disk: Disk) -> DiskView:
         smart=None if disk.smart is None else smart_view(disk.smart.last, info),
         device=_device(context, disk),
         sector_bytes=disk.sector_bytes,
+        disk_class=disk.disk_class,
     )
     host = context.node_status[disk.node]
     return with_zeroing(view, host.disks.get(disk.id) if host.online else None)
@@ -400,10 +404,12 @@ def explain_placement(context: PlanningContext, request: ExplainPlacement) -> Pl
     copies, layout = wanted_geometry(
         context, request.size_bytes, request.copies, request.layout, request.legs
     )
+    check_class(context, request.disk_class)
     spaces = {space.disk: space for space in context.free_spaces()}
-    policy = placement_policy(context, copies, layout)
-    found = explain_volume(request.size_bytes, list(spaces.values()), policy)
-    answers = {answer.disk: (answer.takes_bytes, answer.reason) for answer in found.disks}
+    policy = placement_policy(context, copies, layout, request.disk_class)
+    found = explain_volume(request.size_bytes, policy.in_class(spaces.values()), policy)
+    answers = dict.fromkeys(spaces, (0, f"its class is not {request.disk_class}"))
+    answers |= {answer.disk: (answer.takes_bytes, answer.reason) for answer in found.disks}
     verdicts = [
         _verdict(disk, spaces.get(disk.id), *answers.get(disk.id, (0, _unusable(context, disk))))
         for disk in sorted(context.records.disks.values(), key=lambda disk: (disk.node, disk.path))
@@ -414,7 +420,7 @@ def explain_placement(context: PlanningContext, request: ExplainPlacement) -> Pl
     data_legs = LAYOUTS[layout].data_legs(copies)
     return Placement(
         fits=found.error is None,
-        reason=fits if found.error is None else found.error.message,
+        reason=fits if found.error is None else found.error.message + class_note(policy.disk_class),
         hint="" if found.error is None else found.error.hint,
         disks=tuple(verdicts),
         largest_bytes=found.largest_bytes,

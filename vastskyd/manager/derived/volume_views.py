@@ -11,6 +11,7 @@ from vastskyd.manager.derived.fault_tolerance import (
     tolerated_failures,
 )
 from vastskyd.manager.derived.health import Health, healths, volume_health
+from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.rules.copy_changes import change_note
 from vastskyd.manager.state.backups import volumes_with_plans
@@ -246,6 +247,10 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         data_legs=volume.copies - parity_legs if parity_legs else 0,
         parity_legs=parity_legs,
         auto_legs=volume.auto_legs,
+        disk_class=volume.disk_class,
+        outside_class=volume.outside_class,
+        local_copy=volume.local_copy,
+        local_copy_note=local_copy_note(context, volume),
         journals=() if brief else _segment_views(context, volume.journals, statuses),
         raw_bytes=_raw_bytes(context, volume),
         tolerated_failures=tolerated_failures(context, volume),

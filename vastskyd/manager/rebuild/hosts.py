@@ -128,6 +128,7 @@ class HostRecords:
         for disk, located in sorted(self._inventories.disks.items()):
             inventory = located.inventory
             before = self._source.before.disks.get(disk)
+            former_class = "" if before is None else before.disk_class
             self._transaction.put(
                 Disk(
                     id=disk,
@@ -141,6 +142,7 @@ class HostRecords:
                     reason=inventory.failed,
                     smart=None if before is None else before.smart,
                     smart_ignored=before is not None and before.smart_ignored,
+                    disk_class=located.description.disk_class or former_class,
                 )
             )
 

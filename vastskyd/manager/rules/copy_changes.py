@@ -26,7 +26,8 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.placement import PlacedExtent, describe_legs
-from vastskyd.manager.state.sector_sizes import place_matching_leg
+from vastskyd.manager.state.sector_sizes import class_choices, place_matching_leg
+from vastskyd.manager.state.shortage import class_note
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.records import (
@@ -151,6 +152,7 @@ def wait_for_space(context: PlanningContext, volume: Volume) -> str:
         if policy.parity_legs:
             journal = format_size(policy.journal_bytes(segment.length_bytes))
             wait += f", and for {journal} more on {policy.journal_copies} {apart}s for a journal"
+        wait += class_note(volume.disk_class)
         if absent := absent_nodes(context):
             return f"{wait}, while {describe_absences(context, absent)}"
         return f"{wait}; delete volumes or enrol disks"
@@ -203,13 +205,18 @@ def missing_bytes(context: PlanningContext, volume: Volume) -> int:
 # --- adding copies ------------------------------------------------------------------------
 
 
-def _place_leg(context: PlanningContext, volume: Volume, segment: Segment) -> PlacedExtent | None:
-    """Returns space for one more leg of the segment."""
+def _place_leg(
+    context: PlanningContext, volume: Volume, segment: Segment, *, strict: bool = False
+) -> PlacedExtent | None:
+    """Returns space for one more leg of the segment; if `strict`, only in the volume's class."""
     others = context.locations(leg.extent for leg in segment.legs)
     length_bytes = leg_length(volume, segment)
-    return place_matching_leg(
-        context, volume, length_bytes, context.free_spaces(), others, context.failure_domain
+    spaces, domain = context.free_spaces(), context.failure_domain
+    found = (
+        place_matching_leg(context, each, length_bytes, spaces, others, domain)
+        for each in ((volume,) if strict else class_choices(volume))
     )
+    return next(filter(None, found), None)
 
 
 def _lacks_leg(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
@@ -218,14 +225,16 @@ def _lacks_leg(context: PlanningContext, volume: Volume, segment: Segment) -> bo
     return too_few and _place_leg(context, volume, segment) is None
 
 
-def add_missing_legs(context: PlanningContext, volume_id: VolumeId, index: int) -> bool:
+def add_missing_legs(
+    context: PlanningContext, volume_id: VolumeId, index: int, *, strict: bool = False
+) -> bool:
     """Places the legs that the segment lacks. Returns False if no disk has space for one."""
     volume = context.records.volumes[volume_id]
     segment = volume.segment(index)
     if segment.in_doubt or (not segment.initialised and volume.attachment is not None):
         return True  # its head may be creating the array from the existing legs
     while len(segment.legs) < volume.copies_of(segment):
-        placed = _place_leg(context, volume, segment)
+        placed = _place_leg(context, volume, segment, strict=strict)
         if placed is None:
             return False
         extent = context.new_extent(volume, index, placed)

@@ -33,6 +33,7 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
+from vastskyd.manager.state.marks import has_marks
 from vastskyd.manager.state.placement import FreeSpace
 from vastskyd.manager.state.sector_sizes import can_replace
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -144,9 +145,10 @@ class RepairCheck:
             return leg.state in _CURRENT_STATES and self.can_replace(volume, segment, leg.extent)
         if leg.state is not LegState.IN_SYNC:
             return reachable(self.context, leg.extent)
-        return needs_migration(self.context, leg.extent) and self._can_migrate(
-            volume, segment, leg.extent
-        )
+        if leg.moving_to and segment.parity is None:
+            return len(segment.legs) <= volume.copies_of(segment)
+        is_leaving = bool(leg.moving_to) or needs_migration(self.context, leg.extent)
+        return is_leaving and self._can_migrate(volume, segment, leg.extent)
 
     def can_replace(self, volume: Volume, segment: Segment, lost: ExtentId) -> bool:
         """Returns whether a disk has space to replace this leg, or a replacement exists already."""
@@ -202,6 +204,7 @@ def repair_note(context: PlanningContext, volume: Volume) -> str:
     on = volume.attachment
     if on is not None and on.mending and on.state is not AttachmentState.DETACHING:
         what = f"read by {readers_of(volume)}" if has_readers(volume) else "being repaired"
+        what = "a leg is being moved" if has_marks(volume) else what
         return f"{what} on {on.head}"
     if on is None and RepairCheck(context).needs_repair(volume) and not any(_heads(context)):
         return "it will be repaired once a head is online"
@@ -245,7 +248,8 @@ def _start_if_needed(check: RepairCheck, volume: Volume) -> None:
 
 def _patience_s(context: PlanningContext, volume: Volume) -> float:
     asked_for = context.running_jobs(JobKind.CHANGE, JobKind.CLONE, subject=volume.id)
-    return CHANGE_START_DELAY_S if asked_for or has_readers(volume) else START_DELAY_S
+    is_awaited = asked_for or has_readers(volume) or has_marks(volume)
+    return CHANGE_START_DELAY_S if is_awaited else START_DELAY_S
 
 
 def _is_paused(context: PlanningContext, volume: VolumeId) -> bool:
@@ -274,7 +278,9 @@ def _choose_head(
     if (source := volume.backup_source) is not None and source.head != excluded:
         return source.head if source.head in _heads(context) else None
     has = context.records.indexes.attached_on
-    attachments = [volume.attachment for volume in context.volumes()]
+    # Moves can take hours, and must not keep a repair from starting.
+    is_move = has_marks(volume)
+    attachments = [each.attachment for each in context.volumes() if is_move or not has_marks(each)]
     mends = Counter(on.head for on in attachments if on is not None and on.mending)
     failed, _ = context.condition_timers.get((volume.id, _FAILED_ON), ("", 0.0))
     free = [
@@ -292,7 +298,7 @@ def _choose_head(
 
 def _follow_repair(check: RepairCheck, volume: Volume, attachment: Attachment) -> None:
     context = check.context
-    if has_readers(volume):
+    if has_readers(volume) or has_marks(volume):
         context.condition_lasted_s(volume.id, _CLONED)
     away = _is_unreachable(context, attachment.head)
     if attachment.state is AttachmentState.DETACHING:

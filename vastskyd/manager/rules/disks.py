@@ -30,6 +30,7 @@ def follow_disks(context: PlanningContext) -> None:
                     drive=status.drive,
                     file=status.file,
                     sector_bytes=status.sector_bytes,
+                    disk_class=disk.disk_class or status.disk_class,
                     wipe=False,
                     automatic=False,
                 )
@@ -107,6 +108,7 @@ def _with_path(disk: Disk, status: DiskStatus) -> Disk:
         drive=status.drive,
         file=status.file,
         sector_bytes=status.sector_bytes or disk.sector_bytes,
+        disk_class=disk.disk_class or status.disk_class,
     )
 
 

@@ -26,7 +26,7 @@ from vastskyd.manager.state.placement import (
     place_segment,
     separation,
 )
-from vastskyd.manager.state.sector_sizes import place_matching_leg
+from vastskyd.manager.state.sector_sizes import class_choices, place_matching_leg
 from vastskyd.model.cluster.records import (
     AttachmentState,
     LayoutChange,
@@ -248,8 +248,10 @@ def _is_farther_apart(context: PlanningContext, segment: Segment, placed: Placed
     return separation(new) > separation(context.locations(leg.extent for leg in segment.legs))
 
 
-def begin_change(context: PlanningContext, volume_id: VolumeId, index: int) -> bool:
-    """Places the legs to which the segment is copied, unless it has to wait for other segments.
+def begin_change(
+    context: PlanningContext, volume_id: VolumeId, index: int, placed: PlacedSegment | None = None
+) -> bool:
+    """Creates the legs to which the segment is copied, unless it has to wait for other segments.
 
     Returns False if there is no space for them.
     """
@@ -260,7 +262,7 @@ def begin_change(context: PlanningContext, volume_id: VolumeId, index: int) -> b
         return True
     if not unwritten and _is_busy(context, volume, segment):
         return True
-    placed = _places(context, volume, segment)
+    placed = placed or _places(context, volume, segment)
     if placed is None:
         return False
     volume, new = new_segment(context, volume, index, placed)
@@ -314,7 +316,16 @@ def new_legs_fit(context: PlanningContext, volume: Volume, segment: Segment) -> 
 
 
 def _places(context: PlanningContext, volume: Volume, segment: Segment) -> PlacedSegment | None:
-    """Returns space for the segment's new legs and their journal, or None if not all fit."""
+    """Returns space for the segment's new legs and their journal, or None if not all fit. Another
+    class is used only to leave a disk."""
+    is_urgent = any(_is_leaving(context, leg) for leg in segment.legs)
+    choices = class_choices(volume) if is_urgent else (volume,)
+    return next(filter(None, (_places_in_class(context, each, segment) for each in choices)), None)
+
+
+def _places_in_class(
+    context: PlanningContext, volume: Volume, segment: Segment
+) -> PlacedSegment | None:
     policy = placement_policy(context, volume.copies, volume.layout)
     if policy.parity_legs:
         journals = context.locations(leg.extent for each in volume.journals for leg in each.legs)

@@ -26,8 +26,9 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.placement import FreeSpace, Location, PlacedExtent, separation
 from vastskyd.manager.state.sector_sizes import (
     can_replace,
+    class_choices,
+    place_in_class,
     place_matching_leg,
-    place_replacement,
     sector_size_note,
 )
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
@@ -77,7 +78,7 @@ def _parity_moves(context: PlanningContext, volume: Volume) -> Iterator[tuple[Vo
         elif (
             volume.user_attachment() is not None
             and shares_hardware(context, volume, segment)
-            and _all_legs_active(context, volume, segment)
+            and all_legs_active(context, volume, segment)
         ):
             yield volume.id, segment.index, True
 
@@ -91,9 +92,9 @@ def leg_to_drop(context: PlanningContext, volume: Volume, segment: Segment) -> E
     """Returns the in-sync leg that the head may drop now, if enough others are active and their
     disks have proved to work.
 
-    A leg on a failing disk goes first, then the leg whose removal leaves the others on the most
-    hosts and drives, then the newest. Returns None for layouts in which only the manager drops legs
-    (copy_changes.py).
+    A leg on a failing disk goes first, then a marked one (moves.py), then the leg whose removal
+    leaves the others on the most hosts and drives, then the newest. Returns None for layouts in
+    which only the manager drops legs (copy_changes.py).
     """
     if len(segment.legs) <= volume.copies_of(segment):
         return None
@@ -114,15 +115,20 @@ def leg_to_drop(context: PlanningContext, volume: Volume, segment: Segment) -> E
 
 def worst_leg(context: PlanningContext, legs: list[Leg]) -> Leg:
     """Returns the leg that should be removed first."""
-    failing = [leg for leg in legs if needs_migration(context, leg.extent)]
-    return failing[0] if failing else max(legs, key=lambda leg: _rank(context, legs, leg))
+    leaving = [leg for leg in legs if needs_migration(context, leg.extent)]
+    leaving += [leg for leg in legs if leg.moving_to]
+    return leaving[0] if leaving else max(legs, key=lambda leg: _rank(context, legs, leg))
 
 
-def _rank(context: PlanningContext, in_sync: list[Leg], leaving: Leg) -> tuple[int, int, int, int]:
-    """Returns how well the other legs are separated, and then how new this one is."""
+def _rank(context: PlanningContext, in_sync: list[Leg], leaving: Leg) -> tuple[int, ...]:
+    """Returns how well the other legs are separated, whether this one is no local copy, and then
+    how new it is."""
     locations = context.locations(leg.extent for leg in in_sync if leg is not leaving)
     racks = len({location.rack for location in locations})
-    return (*separation(locations), racks, in_sync.index(leaving))
+    extent = context.records.extents.get(leaving.extent)
+    home = None if extent is None else context.records.volumes[extent.volume].home
+    is_remote = home is None or context.node_of(leaving.extent) != home
+    return (*separation(locations), racks, is_remote, in_sync.index(leaving))
 
 
 def legs_on(context: PlanningContext, disk: Disk) -> list[tuple[Volume, Segment, Leg]]:
@@ -196,7 +202,7 @@ def _names(volumes: Iterable[Volume]) -> str:
 
 def _remove_surplus_legs(context: PlanningContext, volume: Volume, index: int) -> None:
     """Removes legs outside the in-sync set when enough others are in it on healthy disks, unless
-    the leg is being rebuilt to separate the copies.
+    the leg is being rebuilt to separate the copies or to replace a marked one.
     """
     segment = volume.segment(index)
     if len(segment.legs) <= volume.copies_of(segment):
@@ -204,8 +210,11 @@ def _remove_surplus_legs(context: PlanningContext, volume: Volume, index: int) -
     sound = [extent for extent in segment.in_sync() if not needs_migration(context, extent)]
     if len(sound) < volume.copies_of(segment):
         return
+    staying = [leg for leg in segment.legs if leg.extent in sound and not leg.moving_to]
     for leg in segment.legs:
         if leg.state in (LegState.IN_SYNC, LegState.JOINING):
+            continue
+        if len(staying) < volume.copies_of(segment) and not needs_migration(context, leg.extent):
             continue
         if leg.state is LegState.FAILED or not _improves_separation(context, segment, leg):
             remove_leg(context, volume, segment.index, leg.extent)
@@ -246,7 +255,7 @@ def _can_start_move(context: PlanningContext, volume_id: VolumeId, index: int) -
         return False
     if segment.change is not None or (segment.layout and not is_journal(segment.index)):
         return False  # the layout change moves all legs
-    return shares_hardware(context, volume, segment) and _all_legs_active(context, volume, segment)
+    return shares_hardware(context, volume, segment) and all_legs_active(context, volume, segment)
 
 
 def shares_hardware(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
@@ -257,7 +266,7 @@ def shares_hardware(context: PlanningContext, volume: Volume, segment: Segment) 
     return min(separation(there)) < len(there)
 
 
-def _all_legs_active(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
+def all_legs_active(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
     """Returns whether all legs are in sync and in use. A move that is not urgent waits for that."""
     statuses = leg_statuses(context, volume)
     at_work = {e for e, status in statuses.items() if status.condition is LegCondition.ACTIVE}
@@ -295,6 +304,13 @@ def _start_move(
         text = f"its leg on {disk_name(disk)} moves to {disk_name(to)}"
     else:
         text = f"a leg moves to {disk_name(to)}, so that its legs are further apart"
+    add_leg(context, volume, segment, placed, text)
+
+
+def add_leg(
+    context: PlanningContext, volume: Volume, segment: Segment, placed: PlacedExtent, text: str
+) -> None:
+    """Gives the segment an additional leg to fill, and reports it with this text."""
     extent = context.new_extent(volume, segment.index, placed)
     more = Leg(
         extent=extent.id,
@@ -333,12 +349,15 @@ def place_elsewhere(
     spaces: Sequence[FreeSpace],
 ) -> PlacedExtent | None:
     """Returns space for a leg that replaces the `failing` one: on a host without a leg of the
-    segment if possible, else wherever the failure domain allows."""
+    segment if possible, else wherever the failure domain allows, and lastly in another class."""
     there = context.locations(leg.extent for leg in segment.legs)
     length_bytes = leg_length(volume, segment)
-    return place_matching_leg(
-        context, volume, length_bytes, spaces, there, FailureDomain.HOST
-    ) or place_replacement(context, volume, segment, failing, spaces)
+    found = (
+        place_matching_leg(context, each, length_bytes, spaces, there, FailureDomain.HOST)
+        or place_in_class(context, each, segment, failing, spaces)
+        for each in class_choices(volume)
+    )
+    return next(filter(None, found), None)
 
 
 def place_farther_apart(

@@ -13,6 +13,7 @@ from vastskyd.manager.rules.attachment_states import follow_attachments, refuse_
 from vastskyd.manager.rules.backup_schedule import start_due_backups
 from vastskyd.manager.rules.backup_snapshots import delete_backup_snapshots
 from vastskyd.manager.rules.backup_tasks import follow_backup_tasks
+from vastskyd.manager.rules.balance import balance, follow_classes
 from vastskyd.manager.rules.caches import follow_caches, restart_after_cache_loss
 from vastskyd.manager.rules.clones import follow_clones
 from vastskyd.manager.rules.copy_changes import change_copies, described
@@ -25,6 +26,7 @@ from vastskyd.manager.rules.layout_changes import change_layouts, follow_layout_
 from vastskyd.manager.rules.maintenance import follow_maintenance
 from vastskyd.manager.rules.managers import finish_manager_changes
 from vastskyd.manager.rules.migration import migrate_legs
+from vastskyd.manager.rules.moves import follow_marks
 from vastskyd.manager.rules.pools import follow_pools
 from vastskyd.manager.rules.redundancy import follow_head, replace_lost_legs
 from vastskyd.manager.rules.restores import finish_restores
@@ -104,6 +106,9 @@ def next_timeout_s(context: PlanningContext) -> float:
         for node in context.records.nodes.values()
         if node.maintenance is not None
     ]
+    if context.balancing.has_work:
+        round_s = context.balancing.next_s - context.monotonic_s
+        left_s.append(round_s if round_s > 0 else _CONDITION_POLL_S)
     if context.condition_timers:  # their rules check the timeouts
         left_s.append(_CONDITION_POLL_S)
     return min((each_s for each_s in left_s if each_s > 0), default=float("inf"))
@@ -170,12 +175,15 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     record_file_systems,
     follow_shares,
     follow_stores,
+    follow_marks,
     replace_lost_legs,
     migrate_legs,
     change_layouts,
     change_copies,
     widen_volumes,
     change_transports,
+    follow_classes,
+    balance,
     repair_detached,
     follow_retirements,
     follow_scrubs,

@@ -9,6 +9,7 @@ from vastskyd.manager.rules.snapshot_schedule import is_snapshot_due
 from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.disk_classes import is_outside_class
 from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -78,6 +79,7 @@ class RestJudge:
             or volume.unclean
             or volume.growing
             or _changes_cache(volume)
+            or volume.outside_class != is_outside_class(self._context, volume)
             or has_clones(volume)
             or is_scrub_due(self._context, volume)
             or is_snapshot_due(self._context, volume)
@@ -132,6 +134,7 @@ class RestJudge:
                 disk is None
                 or extent is None
                 or leg.state is not _IN_SYNC
+                or leg.moving_to is not None
                 or leg.transport is not volume.transport
                 or extent.state is not _READY
                 or disk.state is not _ONLINE

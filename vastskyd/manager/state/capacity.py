@@ -12,7 +12,13 @@ from vastskyd.manager.state.placement import (
     group_by_sector_size,
     place_in_groups,
 )
-from vastskyd.manager.state.shortage import SIZE_DECIMALS, no_space_error, why_not_taken, why_taken
+from vastskyd.manager.state.shortage import (
+    SIZE_DECIMALS,
+    class_note,
+    no_space_error,
+    why_not_taken,
+    why_taken,
+)
 from vastskyd.model.cluster.layouts import LAYOUTS, SINGLE_COPY
 from vastskyd.model.cluster.records import COPIES_MAX, Layout
 from vastskyd.model.errors import InvalidError, NoSpaceError
@@ -52,8 +58,10 @@ def place_volume(
             explain = (
                 f"`vastskyctl volume explain {asked} --layout {layout} --legs {policy.copies}`"
             )
+        if policy.disk_class:
+            explain = f"{explain[:-1]} --class {policy.disk_class}`"
         hint = f"{error.hint}; {explain} shows the details for each disk"
-        raise NoSpaceError(error.message, hint=hint)
+        raise NoSpaceError(error.message + class_note(policy.disk_class), hint=hint)
     return placed
 
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
+from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX, Transaction
 from vastskyd.manager.state.free_spaces import FreeSpaces, UsableSpaces, location
 from vastskyd.manager.state.node_status import NodeStatuses
@@ -53,6 +54,7 @@ class Policy(msgspec.Struct, frozen=True):
     segment_max_bytes: int = 64 * 1024**3
     attach_timeout_s: float = 120.0
     scrub_interval_s: float = 672 * 3600.0
+    local_copy_delay_s: float = 600.0
     smart: SmartLimits = msgspec.field(default_factory=SmartLimits)
 
     @property
@@ -114,6 +116,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     to_ping: set[NodeId] = set()
     pending: PendingVolumes = msgspec.field(default_factory=PendingVolumes)
     spaces: FreeSpaces = msgspec.field(default_factory=FreeSpaces)
+    balancing: Balancing = msgspec.field(default_factory=Balancing)
     networks_down: Mapping[tuple[NodeId, int], float] = {}
     started: set[str] = set()
     usable_disks: dict[frozenset[DiskId], list[DiskId]] = {}
@@ -302,16 +305,17 @@ class PlanningContext(msgspec.Struct, frozen=True):
         area_bytes = disk.area_end_bytes - disk.area_start_bytes
         return max(0, area_bytes - self.records.indexes.used_bytes.get(disk.id, 0))
 
-    def emptiest_spaces(self, nodes_min: int) -> list[FreeSpace]:
-        """Returns the free space on the disks of the emptiest nodes: at least `nodes_min` nodes,
-        including some from each rack. Examining all disks of a large cluster is too slow.
+    def emptiest_spaces(self, policy: PlacementPolicy, nodes_min: int) -> list[FreeSpace]:
+        """Returns the free space that the policy allows on the emptiest nodes: at least `nodes_min`
+        nodes, including some from each rack. Examining all disks of a large cluster is too slow.
         """
+        wanted, near = policy.disk_class, policy.near
         by_size: dict[int, dict[NodeId, int]] = {}
         for disk in self.records.disks.values():
-            if disk.state is DiskState.ONLINE and not disk.slow:
+            if disk.state is DiskState.ONLINE and not disk.slow and wanted in ("", disk.disk_class):
                 by_node = by_size.setdefault(disk.sector_bytes, {})
                 by_node[disk.node] = by_node.get(disk.node, 0) + self.free_bytes(disk)
-        chosen: set[NodeId] = set()
+        chosen = {node for node in self.records.nodes if node == near and self.takes_extents(node)}
         for by_node in by_size.values():
             taken: Counter[str] = Counter()
             for node in sorted(by_node, key=by_node.__getitem__, reverse=True):
@@ -320,12 +324,12 @@ class PlanningContext(msgspec.Struct, frozen=True):
                 if not enough and self.takes_extents(node):
                     chosen.add(node)
                     taken[rack] += 1
-        return [
+        return policy.in_class(
             self.space_on(disk)
             for node in sorted(chosen)
             for disk in self.records.disks_of(node)
             if disk.state is DiskState.ONLINE
-        ]
+        )
 
     def location(self, disk: Disk) -> Location:
         return location(disk, self.records.nodes[disk.node])
@@ -430,7 +434,13 @@ def find_disk(context: PlanningContext, text: str) -> Disk:
     )
 
 
-def placement_policy(context: PlanningContext, copies: int, layout: Layout) -> PlacementPolicy:
+def placement_policy(
+    context: PlanningContext,
+    copies: int,
+    layout: Layout,
+    disk_class: str = "",
+    near: NodeId | None = None,
+) -> PlacementPolicy:
     """Returns the placement constraints of a new volume, other than its size."""
     with_array = LAYOUTS[layout].has_array
     return PlacementPolicy(
@@ -440,4 +450,6 @@ def placement_policy(context: PlanningContext, copies: int, layout: Layout) -> P
         with_array,
         context.records.partners,
         LAYOUTS[layout].parity_legs,
+        disk_class,
+        near,
     )

@@ -107,4 +107,5 @@ def location(disk: Disk, node: Node) -> Location:
         disk.drive,
         is_file=bool(disk.file),
         sector_bytes=disk.sector_bytes or SECTOR_BYTES,
+        disk_class=disk.disk_class,
     )

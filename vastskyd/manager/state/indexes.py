@@ -25,6 +25,7 @@ class Indexes:
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
+    `outside_class` holds the volumes with legs on disks of another class.
     `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
     """
@@ -44,6 +45,7 @@ class Indexes:
         self.online: frozenset[DiskId] = frozenset()
         self.scheduled: frozenset[VolumeId] = frozenset()
         self.auto_legs: frozenset[VolumeId] = frozenset()
+        self.outside_class: frozenset[VolumeId] = frozenset()
         self.deletions = 0
         self._names: list[str] | None = None
         self._numbers: set[int] = set()
@@ -70,7 +72,7 @@ class Indexes:
             disks_of[each.node].add(each.id)
             if each.state is DiskState.ONLINE:
                 online.add(each.id)
-        scheduled, auto_legs = set(), set()
+        scheduled, auto_legs, outside_class = set(), set(), set()
         standby_for: dict[NodeId, set[VolumeId]] = defaultdict(set)
         for volume in volumes:
             if volume.copies == 1:
@@ -82,6 +84,8 @@ class Indexes:
                 scheduled.add(volume.id)
             if volume.auto_legs:
                 auto_legs.add(volume.id)
+            if volume.outside_class:
+                outside_class.add(volume.id)
             if volume.serving is not None:
                 made._follow_store(None, volume)
             made.named[volume.name] = volume.id
@@ -96,6 +100,7 @@ class Indexes:
         made.online = frozenset(online)
         made.scheduled = frozenset(scheduled)
         made.auto_legs = frozenset(auto_legs)
+        made.outside_class = frozenset(outside_class)
         return made
 
     def copy(self) -> "Indexes":
@@ -117,6 +122,7 @@ class Indexes:
         made.online = self.online
         made.scheduled = self.scheduled
         made.auto_legs = self.auto_legs
+        made.outside_class = self.outside_class
         made.deletions = self.deletions
         return made
 
@@ -154,6 +160,9 @@ class Indexes:
             case Volume() as volume:
                 if (isinstance(new, Volume) and new.auto_legs) != (volume.id in self.auto_legs):
                     self.auto_legs ^= {volume.id}
+                is_outside = isinstance(new, Volume) and new.outside_class
+                if is_outside != (volume.id in self.outside_class):
+                    self.outside_class ^= {volume.id}
                 _move(self.attached_on, _volume_at(old), _volume_at(new))
                 self._follow_name(old, new)
                 self._follow_schedule(old, new)

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from itertools import chain
 
 import msgspec
@@ -125,7 +126,7 @@ def release_legs(
 def suitable(
     context: PlanningContext, volume: Volume, spaces: Iterable[FreeSpace]
 ) -> list[FreeSpace]:
-    """Returns the disks that have the volume's sector size, on hosts that support the volume."""
+    """Returns the disks that have the volume's sector size and class, on hosts that support it."""
     sectors_bytes = sector_bytes(context, volume)
     return [
         space
@@ -140,7 +141,7 @@ def segments_max(volume: Volume) -> int:
 
 def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Placed:
     """Returns where more segments of the volume would be stored. Raises NoSpaceError."""
-    policy = placement_policy(context, volume.copies, volume.layout)
+    policy = placement_policy(context, volume.copies, volume.layout, volume.disk_class, volume.home)
     return _place(context, size_bytes, policy, lambda spaces: suitable(context, volume, spaces))
 
 
@@ -171,7 +172,7 @@ def place_new(
     zeroed = not pool.unzeroed or bool(policy.parity_legs)
     space, spaces = (
         thin_space(thin_data_bytes(size_bytes, zeroed=zeroed), pool),
-        [*context.free_spaces()],
+        policy.in_class(context.free_spaces()),
     )
     while space.data_bytes > STEP_MIN_BYTES and not find_places(space.total_bytes, spaces, policy):
         space = thin_space(max(STEP_MIN_BYTES, align_down(space.data_bytes // 2)), pool)
@@ -208,8 +209,8 @@ def check_thin_size(size_bytes: int, policy: PlacementPolicy) -> None:
 
 
 def _place_anywhere(context: PlanningContext, size_bytes: int, policy: PlacementPolicy) -> Placed:
-    placed = place_on_emptiest(size_bytes, context.emptiest_spaces, policy)
-    return placed or _place(context, size_bytes, policy, list)
+    placed = place_on_emptiest(size_bytes, partial(context.emptiest_spaces, policy), policy)
+    return placed or _place(context, size_bytes, policy, policy.in_class)
 
 
 def _place(
@@ -231,7 +232,7 @@ def _place(
             raise with_absences(context, error) from error
         nodes = absent_nodes(context)
         hint = absence_hint(context, nodes)
-        if policy.parity_legs and choose is list:
+        if policy.parity_legs and choose == policy.in_class:
             hint += fewer_legs_hint(policy, min(policy.copies - 1, len({s.node for s in spaces})))
         raise NoSpaceError(
             f"cannot allocate {format_size(size_bytes)} in {policy.described} while"

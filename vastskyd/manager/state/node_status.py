@@ -172,6 +172,10 @@ class NodeStatus(msgspec.Struct, frozen=True):
         return self.knows_unzeroed_pools if volume.pool.unzeroed else self.knows_pools
 
     @property
+    def knows_classes(self) -> bool:
+        return self.report is not None and self.report.disk_classes
+
+    @property
     def knows_thin_clones(self) -> bool:
         return self.report is not None and self.report.thin_clones
 

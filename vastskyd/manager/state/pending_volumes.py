@@ -286,7 +286,7 @@ def _may_concern_volumes(old: Record | None, new: Record | None) -> bool:
     if not isinstance(old, Disk) or not isinstance(new, Disk):
         return True
     before, after = ((d.state, d.node, d.sector_bytes, d.drive, d.file) for d in (old, new))
-    return before != after
+    return before != after or old.disk_class != new.disk_class
 
 
 def _volumes_of(records: ClusterState, node: NodeId) -> Iterator[VolumeId]:

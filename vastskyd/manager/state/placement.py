@@ -46,6 +46,11 @@ class Location(msgspec.Struct, frozen=True):
     drive: str = ""
     is_file: bool = False
     sector_bytes: int = SECTOR_BYTES
+    disk_class: str = ""
+
+    def is_in(self, disk_class: str) -> bool:
+        """Returns whether a volume of this class may use the disk."""
+        return disk_class in ("", self.disk_class)
 
     @property
     def hardware(self) -> tuple[NodeId, str]:
@@ -167,6 +172,15 @@ class PlacementPolicy(msgspec.Struct, frozen=True):
     """Returns how many segments each other disk has in common with this one. Disks with few are
     preferred, so that a lost disk can be copied from many others at once."""
     parity_legs: int = 0
+    disk_class: str = ""
+    """Callers offer only disks of this class."""
+    near: NodeId | None = None
+    """The node that should get one leg of each segment."""
+
+    def in_class(self, spaces: Iterable[FreeSpace]) -> list[FreeSpace]:
+        if not self.disk_class:
+            return list(spaces)
+        return [space for space in spaces if space.location.is_in(self.disk_class)]
 
     @property
     def data_legs(self) -> int:
@@ -257,6 +271,9 @@ class DiskGroup:
             # all disks are treated alike.
             for spaces in chain([self.spaces], _ignoring_slowness(self.spaces)):
                 placed = _place_segments(lengths, spaces, self._policy)
+                if placed is None and self._policy.near is not None:
+                    anywhere = msgspec.structs.replace(self._policy, near=None)
+                    placed = _place_segments(lengths, spaces, anywhere)
                 if placed is not None:
                     return placed
         return None
@@ -393,6 +410,9 @@ class _Placer:
         if length_bytes != self._length_bytes:
             self._length_bytes = length_bytes
             self._best = {node: self._best_of(node) for node in self._spaces}
+        near = self._policy.near and self._best.get(self._policy.near)
+        if near and not others and not near[1].slow:
+            return near[1]
         nodes = {location.node for location in others}
         racks = {location.rack for location in others} - {""}
         load = self._segments_with(others)

@@ -34,6 +34,8 @@ from vastskyd.manager.state.pools import (
     missing_space,
     pool_report,
 )
+from vastskyd.manager.state.sector_sizes import class_choices
+from vastskyd.manager.state.shortage import class_note
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
     PoolCondition,
@@ -111,14 +113,24 @@ def first_extension(context: PlanningContext, volume: Volume) -> Extension:
         message = f"{needs} on {where}, and {describe_absences(context, nodes)}"
         raise NoSpaceError(message, hint=absence_hint(context, nodes))
     hint = "enrol disks (`vastskyctl disk list --all` shows candidates), or delete volumes"
-    error = NoSpaceError(f"not enough free space: {needs} on {where}", hint=hint)
+    error = NoSpaceError(
+        f"not enough free space: {needs} on {where}{class_note(volume.disk_class)}", hint=hint
+    )
     raise with_absences(context, error)
 
 
 def find_extension(
     context: PlanningContext, volume: Volume, report: PoolReport, missing: PoolSpace
 ) -> Extension | None:
-    """Returns the extension with the most copies, and of these the largest, or None."""
+    """Returns the extension with the most copies, and of these the largest, or None. It is in
+    another class only if the volume's own is full."""
+    found = (_extension_in_class(context, each, report, missing) for each in class_choices(volume))
+    return next(filter(None, found), None)
+
+
+def _extension_in_class(
+    context: PlanningContext, volume: Volume, report: PoolReport, missing: PoolSpace
+) -> Extension | None:
     sizes = [*_sizes(volume, report, missing)]
     spaces = suitable(context, volume, context.free_spaces())
     found = _find(context, volume, sizes, spaces, usable_copies(context, volume))
@@ -170,7 +182,7 @@ def _find(
 ) -> Extension | None:
     segments_left = segments_max(volume) - len(volume.segments)
     for copies, layout in substitutes(volume.layout, volume.copies, copies_min):
-        policy = placement_policy(context, copies, layout)
+        policy = placement_policy(context, copies, layout, near=volume.home)
         for space in sizes:
             placed = find_places(space.total_bytes, spaces, policy)
             if placed and len(placed) <= segments_left:

@@ -9,6 +9,8 @@ sector size that the manager sends (model/state/desired_state.py, Endpoint).
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from zlib import crc32
 
+import msgspec
+
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.placement import (
     FreeSpace,
@@ -123,7 +125,7 @@ def _place_on(
     rebuilds: Mapping[DiskId, int] | None,
 ) -> PlacedExtent | None:
     known = [space for space in spaces if can_hold(context, space, volume)]
-    for size_bytes in _allowed_sizes(context, volume):
+    for size_bytes in allowed_sizes(context, volume):
         alike = [space for space in known if space.location.sector_bytes == size_bytes]
         placed = place_leg(length_bytes, alike, others, failure_domain, rebuilds)
         if placed is not None:
@@ -141,7 +143,7 @@ def can_replace(
     """Returns whether `place_replacement` would find space, without choosing the best place."""
     others = context.locations(leg.extent for leg in segment.legs if leg.extent != lost)
     length_bytes = leg_length(volume, segment)
-    sizes, domain = _allowed_sizes(context, volume), context.failure_domain
+    sizes, domain = allowed_sizes(context, volume), context.failure_domain
     step = max(1, len(spaces) // _TRIED_DISKS)
     return (
         any(
@@ -155,16 +157,26 @@ def can_replace(
     )
 
 
-def _allowed_sizes(context: PlanningContext, volume: Volume) -> list[int]:
+def allowed_sizes(context: PlanningContext, volume: Volume) -> list[int]:
     by_nvme = volume.transport is Transport.NVME
     return [sector_bytes(context, volume)] if by_nvme else _sizes(context, volume)
 
 
 def can_hold(context: PlanningContext, space: FreeSpace, volume: Volume) -> bool:
+    if not space.location.is_in(volume.disk_class):
+        return False
     status = context.node_status[space.location.node]
     pools = status.knows_pool_of(volume)
     parity = not volume.journals or status.knows_parity
     return pools and parity and status.knows(volume.layout) and status.serves(volume.transport)
+
+
+def class_choices(volume: Volume) -> tuple[Volume, ...]:
+    """Returns the volume and, if it has a class, the volume without one. Redundancy and writes
+    matter more than the class, so repairs and pools try both."""
+    if not volume.disk_class:
+        return (volume,)
+    return volume, msgspec.structs.replace(volume, disk_class="")
 
 
 def place_replacement(
@@ -175,7 +187,22 @@ def place_replacement(
     spaces: Sequence[FreeSpace],
     rebuilds: Mapping[DiskId, int] | None = None,
 ) -> PlacedExtent | None:
-    """Returns space for a leg that replaces the lost one, or None."""
+    """Returns space for a leg that replaces the lost one, in another class if need be, or None."""
+    found = (
+        place_in_class(context, each, segment, lost, spaces, rebuilds)
+        for each in class_choices(volume)
+    )
+    return next(filter(None, found), None)
+
+
+def place_in_class(
+    context: PlanningContext,
+    volume: Volume,
+    segment: Segment,
+    lost: ExtentId,
+    spaces: Sequence[FreeSpace],
+    rebuilds: Mapping[DiskId, int] | None = None,
+) -> PlacedExtent | None:
     others = context.locations(leg.extent for leg in segment.legs if leg.extent != lost)
     length_bytes = leg_length(volume, segment)
     if is_journal(segment.index) and (ssds := [space for space in spaces if space.is_ssd]):

@@ -136,6 +136,11 @@ def _full(by_domain: dict[str, int]) -> str:
     return f"{join_names(full)} {'is' if len(full) == 1 else 'are'} full" if full else ""
 
 
+def class_note(disk_class: str) -> str:
+    """Returns the end of a sentence about missing space, for a volume of this class."""
+    return f" (counting only disks of class {disk_class})" if disk_class else ""
+
+
 def join_names(names: Sequence[str], more: str = "") -> str:
     """Returns "a, b and c". Of a long list it names the first few and counts the rest."""
     rest = len(names) - _NAMES_MAX

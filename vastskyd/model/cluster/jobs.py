@@ -18,6 +18,8 @@ class JobKind(StrEnum):
     REBUILD = "rebuild"
     SCRUB = "scrub"
     CHANGE = "change"  # of a volume's copies
+    REBALANCE = "rebalance"
+    RELOCATE = "relocate"  # a volume's legs move to disks of its class
     GROW = "grow"
     SNAPSHOT = "snapshot"  # a snapshot is created, attached or detached
     CLONE = "clone"  # a new volume is copied from its source

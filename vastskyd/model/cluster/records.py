@@ -265,6 +265,7 @@ class Disk(SparseRecord):
         "wipe": 1,
         "automatic": 1,
         "reported": 1,
+        "disk_class": 2,
     }
 
     id: DiskId
@@ -298,6 +299,8 @@ class Disk(SparseRecord):
     """During enrolment: `auto_enroll` chose the disk, not a user."""
     reported: str = ""
     """The reason given by a user or a monitor who declared the disk failing; otherwise empty."""
+    disk_class: str = ""
+    """Empty until its host has proposed one, which older releases do not."""
 
 
 class ExtentState(StrEnum):
@@ -332,13 +335,15 @@ class LegState(StrEnum):
 class Leg(SparseRecord):
     """One copy of a segment."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "moving_to": 2}
 
     extent: ExtentId
     state: LegState
     since_s: PointInTime = 0.0
     transport: Transport = Transport.NBD
     """The transport that heads currently use for it. It converges to the volume's transport."""
+    moving_to: DiskId | None = None
+    """The disk on which a new leg is to replace this one (manager/rules/moves.py)."""
 
 
 class LayoutChange(SparseRecord):
@@ -503,6 +508,10 @@ class Volume(SparseRecord):
         "journals": 2,
         "last_journal": 2,
         "auto_legs": 2,
+        "disk_class": 2,
+        "outside_class": 2,
+        "local_copy": 2,
+        "home": 2,
         "cache": 2,
         "cached": 2,
     }
@@ -557,6 +566,14 @@ class Volume(SparseRecord):
     """The index of the newest journal, so that a released index is not reused soon."""
     auto_legs: bool = False
     """With parity: the number of legs grows when hosts are added."""
+    disk_class: str = ""
+    """The class of the disks that should store it; empty for any disk."""
+    outside_class: bool = False
+    """Some legs are on disks of another class. Recorded so that no search for them is needed."""
+    local_copy: bool = False
+    """One leg of each segment should be on `home`."""
+    home: NodeId | None = None
+    """With `local_copy`: the last head on which it stayed attached for a while."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The requested mode."""
     cached: bool = False

@@ -21,6 +21,9 @@ class VolumeSettings(SparseRecord):
     schedule: SnapshotSchedule | None = None
     store: StoreSettings | None = None
     auto_legs: bool = False
+    disk_class: str = ""
+    local_copy: bool = False
+    home: NodeId | None = None
     cache: CacheMode = CacheMode.WRITE_THROUGH
     cached: bool = False
 
@@ -31,7 +34,8 @@ _NONE: Final = VolumeSettings()
 def settings_of(volume: Volume) -> VolumeSettings:
     schedule = volume.schedule
     has_cache = volume.cached or volume.cache is not _NONE.cache
-    if not (volume.standby or volume.serving or schedule or volume.auto_legs or has_cache):
+    has_placement = volume.auto_legs or volume.disk_class or volume.local_copy
+    if not (volume.standby or volume.serving or schedule or has_placement or has_cache):
         return _NONE
     return VolumeSettings(
         standby=volume.standby,
@@ -39,6 +43,9 @@ def settings_of(volume: Volume) -> VolumeSettings:
         schedule=schedule and msgspec.structs.replace(schedule, failure=""),
         store=volume.store,
         auto_legs=volume.auto_legs,
+        disk_class=volume.disk_class,
+        local_copy=volume.local_copy,
+        home=volume.home,
         cache=volume.cache,
         cached=volume.cached,
     )

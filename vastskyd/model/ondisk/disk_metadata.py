@@ -50,7 +50,7 @@ class ExtentRecord(RecoveryMetadata, kw_only=True):
 class DiskDescription(SparseRecord):
     """The complete metadata of a disk. Extents and clean ranges do not overlap."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"required_features": 1, "zeroed": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"required_features": 1, "zeroed": 2, "disk_class": 2}
 
     cluster: ClusterId
     disk: DiskId
@@ -76,6 +76,8 @@ class DiskDescription(SparseRecord):
     """The ranges that are known to read as zeros, as sorted (start, end) pairs. They are free, or
     belong to extents that are being prepared. An older release drops them when it adds an extent.
     """
+    disk_class: str = ""
+    """A copy of the class in the manager's record. An older release drops it."""
 
     @property
     def area(self) -> tuple[int, int]:

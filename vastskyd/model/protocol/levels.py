@@ -40,6 +40,8 @@ ADDED_JOB_KINDS: Final = {
     JobKind.CLONE: (1, JobKind.REBUILD),
     JobKind.MAINTAIN: (1, JobKind.RETIRE),
     JobKind.MANAGE: (1, JobKind.RETIRE),
+    JobKind.REBALANCE: (2, JobKind.RETIRE),
+    JobKind.RELOCATE: (2, JobKind.REBUILD),
     JobKind.SHARE: (2, JobKind.CREATE),
     JobKind.STORE: (2, JobKind.CREATE),
     JobKind.REVOKE: (2, JobKind.CREATE),

@@ -167,6 +167,8 @@ class CandidateMessage(SparseRecord):
 class DiskSpec(SparseRecord):
     """The desired state of a disk."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"disk_class": 2}
+
     id: DiskId
     path: str
     serial: str
@@ -179,6 +181,8 @@ class DiskSpec(SparseRecord):
     automatic: bool = msgspec.field(default=False, name="unasked")
     """The enrolment is automatic: refuse a disk that may have been used before."""
     info: ManagerDiskInfo = msgspec.field(default=ManagerDiskInfo(), name="words")
+    disk_class: str = ""
+    """The class to store in the disk's metadata; empty leaves it unchanged."""
 
 
 class StorageDesiredState(SparseRecord):

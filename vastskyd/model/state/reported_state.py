@@ -43,6 +43,7 @@ class DiskStatus(SparseRecord):
         "zeroing": 2,
         "zeroing_error": 2,
         "zeroed_end_bytes": 2,
+        "disk_class": 2,
     }
 
     id: DiskId
@@ -74,6 +75,8 @@ class DiskStatus(SparseRecord):
     zeroed_end_bytes: int = 0
     """All free space below this offset is zeroed. It may be outdated, so it only guides placement.
     """
+    disk_class: str = ""
+    """The class in the disk's metadata, or else the one that its host proposes."""
 
 
 class DiskClaim(SparseRecord):
@@ -337,6 +340,7 @@ class NodeReportedState(SparseRecord):
         "pools": 1,
         "can_manage": 1,
         "thin_clones": 2,
+        "disk_classes": 2,
         "unzeroed_pools": 2,
         "mounts": 2,
         "backups": 2,
@@ -369,6 +373,8 @@ class NodeReportedState(SparseRecord):
     """Whether the node supports thin pools, which snapshots require."""
     thin_clones: bool = False
     """Whether the node supports thin clones of thin volumes."""
+    disk_classes: bool = False
+    """Whether the node's release supports disk classes, local copies and rebalancing."""
     unzeroed_pools: bool = False
     """Whether the node supports `Pool.unzeroed`, in all roles."""
     mounts: bool = False

@@ -75,9 +75,10 @@ class FakeMedia:
     `unseen`, probing the disk fails.
 
     `found` is a foreign signature. `done` counts accesses. `cache` is None if every write is
-    durable. `smart` is the disk's SMART data, unless it is `asleep`. `drive`, `file` and
-    `sector_bytes` are as in ports.BlockDevice. `zero_bytes_s` is the wipe rate, `zeroed_bytes`
-    counts what was wiped, and `idle_delay_s` is how long requests at idle priority are held back.
+    durable. `smart` is the disk's SMART data, unless it is `asleep`. `drive`, `file`,
+    `sector_bytes` and `rotational` are as in ports.BlockDevice. `zero_bytes_s` is the wipe rate,
+    `zeroed_bytes` counts what was wiped, and `idle_delay_s` is how long requests at idle priority
+    are held back.
     """
 
     serial: str
@@ -102,6 +103,7 @@ class FakeMedia:
     zero_bytes_s: float = FAST_ZERO_BYTES_S
     zeroed_bytes: int = 0
     idle_delay_s: float = 0.0
+    rotational: bool = False
 
     def _used(self) -> set[int]:
         """Returns the grains that have content or a defect."""
@@ -306,6 +308,7 @@ class FakeDisks:
             file=media.file,
             sector_bytes=media.sector_bytes,
             sequence=str(block.sequence),
+            rotational=media.rotational,
         )
 
     async def activity(self) -> dict[str, Activity]:

@@ -61,6 +61,13 @@ from vastskyd.model.api.requests.local import (
     Subscribe,
     Unsubscribe,
 )
+from vastskyd.model.api.requests.placement import (
+    PlanRebalance,
+    Rebalance,
+    SetDiskClass,
+    SetLocalCopy,
+    SetVolumeClass,
+)
 from vastskyd.model.api.requests.shares import (
     AddShareUser,
     CreateShare,
@@ -123,6 +130,11 @@ from vastskyd.model.api.requests.volumes import (
 )
 
 __all__ = [
+    "PlanRebalance",
+    "Rebalance",
+    "SetDiskClass",
+    "SetLocalCopy",
+    "SetVolumeClass",
     "AddBackupTarget",
     "AddShareUser",
     "AddStoreKey",

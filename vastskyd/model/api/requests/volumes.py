@@ -87,6 +87,9 @@ class CreateVolume(ChangeRequest):
         "thin": 1,
         "legs": 2,
         "auto_legs": 2,
+        "disk_class": 2,
+        "local_copy": 2,
+        "near": 2,
         "cache": 2,
     }
 
@@ -111,6 +114,12 @@ class CreateVolume(ChangeRequest):
     """With parity: the number of legs, each on a different host. API: 0 uses all hosts."""
     auto_legs: bool = False
     """With parity: use all hosts, and add a leg when a host is added."""
+    disk_class: str = ""
+    """Store the volume only on disks of this class."""
+    local_copy: bool = False
+    """Move one copy to the volume's head once it has been attached there for ten minutes."""
+    near: str = ""
+    """Store one copy on this node, as far as it has space."""
     cache: CacheMode | None = None
     """With `write-through`, every acknowledged write is durable. With `write-back`, only flushed
     writes are, as on a local disk. API: Omit it for the cluster's default."""
@@ -339,7 +348,7 @@ class DetachVolume(ChangeRequest):
 class ExplainPlacement(UserRequest):
     """Reports whether a volume would fit, with a reason for each disk."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"legs": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"legs": 2, "disk_class": 2}
 
     size_bytes: int
     """The size of the planned volume in bytes."""
@@ -349,3 +358,5 @@ class ExplainPlacement(UserRequest):
     """Its layout."""
     legs: int = 0
     """With parity: its number of legs; 0 uses all hosts."""
+    disk_class: str = ""
+    """Consider only disks of this class."""

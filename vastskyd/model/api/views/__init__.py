@@ -31,6 +31,9 @@ from vastskyd.model.api.views.nodes import (
     Placement,
     SmartView,
 )
+from vastskyd.model.api.views.placement import (
+    RebalancePlan,
+)
 from vastskyd.model.api.views.recovery import RecoveredVolume, RecoveryView
 from vastskyd.model.api.views.shares import (
     NfsAccess,
@@ -71,6 +74,7 @@ from vastskyd.model.api.views.volumes import (
 )
 
 __all__ = [
+    "RebalancePlan",
     "BackupStatus",
     "BackupTargetList",
     "BackupTargetView",

@@ -106,6 +106,7 @@ class DiskView(Record):
         "sector_bytes": 1,
         "zeroed_bytes": 2,
         "zeroing": 2,
+        "disk_class": 2,
     }
 
     id: DiskId
@@ -145,6 +146,8 @@ class DiskView(Record):
     """The state of the background zeroing of the free space: `running`, `waiting` (for the disk to
     become idle), `done`, `failed` or `off`; empty if the disk is not enrolled, absent or
     unreachable."""
+    disk_class: str = ""
+    """The disk's class, such as `ssd` or `hdd`; empty if it has none."""
 
 
 class NodeList(Record):

@@ -191,6 +191,10 @@ class VolumeView(Record):
         "tolerated_failures": 2,
         "clone_pending": 2,
         "clone_obstacle": 2,
+        "disk_class": 2,
+        "outside_class": 2,
+        "local_copy": 2,
+        "local_copy_note": 2,
         "cache": 2,
         "cache_note": 2,
     }
@@ -271,6 +275,14 @@ class VolumeView(Record):
     later writes to its source."""
     clone_obstacle: str = ""
     """The fault of the source that keeps a pending clone from getting its snapshot, if any."""
+    disk_class: str = ""
+    """The class of the disks that should store the volume; empty for any disk."""
+    outside_class: bool = False
+    """Whether some legs are on disks of another class."""
+    local_copy: bool = False
+    """Whether the volume should have a copy on its head."""
+    local_copy_note: str = ""
+    """Why its head has no complete copy although it should; otherwise empty."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The requested cache mode."""
     cache_note: str = ""

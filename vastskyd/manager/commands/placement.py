@@ -1,0 +1,162 @@
+"""Handles requests for disk classes, local copies and rebalancing."""
+
+from collections.abc import Iterable
+
+import msgspec
+
+from vastskyd.manager.commands.copies import older_release
+from vastskyd.manager.commands.nodes import unreachable_hint
+from vastskyd.manager.rules.balance import MOVING_JOBS
+from vastskyd.manager.rules.move_planner import ESTIMATE_STEPS, NO_SPACE, MovePlanner
+from vastskyd.manager.state.absences import with_absences
+from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
+from vastskyd.manager.state.disk_classes import check_class, is_outside_class
+from vastskyd.model.api.requests import (
+    CreateVolume,
+    Rebalance,
+    SetDiskClass,
+    SetLocalCopy,
+    SetVolumeClass,
+)
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.records import Layout, Severity, Volume
+from vastskyd.model.errors import ConflictError, NoSpaceError, UnreachableError
+from vastskyd.model.ids import NodeId, class_name
+
+
+def set_disk_class(context: PlanningContext, request: SetDiskClass) -> None:
+    disk, name = find_disk(context, request.disk), class_name(request.disk_class)
+    if disk.disk_class != name:
+        _check_managers(context, "a disk class")
+        context.records.put(msgspec.structs.replace(disk, disk_class=name))
+        context.event(Severity.INFO, "class-set", disk.id, f"{disk_name(disk)} has class {name}")
+
+
+def set_volume_class(context: PlanningContext, request: SetVolumeClass) -> Job:
+    """Sets the class, and returns the job that ends when all legs are on its disks."""
+    before = context.records.volume(request.volume)
+    check_class(context, request.disk_class)
+    _check_job_managers(context, "a disk class")
+    for job in context.running_jobs(JobKind.RELOCATE, subject=before.id):
+        if before.disk_class == request.disk_class:
+            _restart(context, request)
+            return job
+        why = f"volume {before.name}: superseded by a later request for another class"
+        context.fail_job(job, ConflictError(why))
+    volume = msgspec.structs.replace(before, disk_class=request.disk_class)
+    volume = msgspec.structs.replace(volume, outside_class=is_outside_class(context, volume))
+    context.records.put(volume)
+    total_bytes = _checked_move_bytes(context, volume) if volume.outside_class else 0
+    if volume.disk_class != before.disk_class:
+        message = f"volume {volume.name} has class {volume.disk_class or '(none)'}"
+        context.event(Severity.INFO, "class-set", volume.id, message)
+    _restart(context, request)
+    return context.start_job(JobKind.RELOCATE, volume.id, volume.name, total_bytes=total_bytes)
+
+
+def _checked_move_bytes(context: PlanningContext, volume: Volume) -> int:
+    """Returns how much has to be copied to bring the volume into its class, if that is possible."""
+    if not LAYOUTS[volume.layout].redundant:
+        raise ConflictError(
+            f"volume {volume.name} has a single copy, which cannot be moved",
+            hint=f"add another first: `vastskyctl volume set {volume.name} --copies 2`",
+        )
+    planner = MovePlanner(context, ESTIMATE_STEPS)
+    total_bytes = sum(move.segment.length_bytes for move in planner.class_moves(volume))
+    if NO_SPACE in planner.sweep.left_out:
+        error = NoSpaceError(
+            f"cannot move volume {volume.name} to class {volume.disk_class}: {NO_SPACE}",
+            hint=f"enrol more disks of class {volume.disk_class}; `vastskyctl disk list` shows the"
+            " classes and the free space",
+        )
+        raise with_absences(context, error)
+    return total_bytes
+
+
+def set_local_copy(context: PlanningContext, request: SetLocalCopy) -> None:
+    volume = context.records.volume(request.volume)
+    if volume.local_copy == request.local_copy:
+        return
+    if request.local_copy:
+        _check_local_copy(context, volume.layout)
+    context.records.put(msgspec.structs.replace(volume, local_copy=request.local_copy, home=None))
+    what = "keeps a copy" if request.local_copy else "no longer keeps a copy"
+    message = f"volume {volume.name} {what} on its head"
+    context.event(Severity.INFO, "local-copy-set", volume.id, message)
+
+
+def rebalance(context: PlanningContext, request: Rebalance) -> Job:
+    """Starts rebalancing and returns its job, or the one that is running."""
+    cluster = context.records.the_cluster()
+    _check_job_managers(context, "rebalancing")
+    _restart(context, request)
+    for job in context.running_jobs(JobKind.REBALANCE, subject=cluster.id):
+        return job
+    planner = MovePlanner(context, ESTIMATE_STEPS)
+    total_bytes = sum(move.segment.length_bytes for move in planner.all_moves())
+    return context.start_job(JobKind.REBALANCE, cluster.id, cluster.name, total_bytes=total_bytes)
+
+
+def _restart(context: PlanningContext, request: Rebalance | SetVolumeClass) -> None:
+    if not request.dry_run:
+        context.balancing.restart()
+
+
+def check_new_placement(
+    context: PlanningContext, request: CreateVolume, layout: Layout
+) -> NodeId | None:
+    """Validates the placement options of a new volume. Returns the node that should get a copy."""
+    check_class(context, request.disk_class)
+    if request.disk_class:
+        _check_managers(context, "a disk class")
+    if request.local_copy:
+        _check_local_copy(context, layout)
+    return context.records.node(request.near).id if request.near else None
+
+
+def _check_local_copy(context: PlanningContext, layout: Layout) -> None:
+    if LAYOUTS[layout].parity_legs:
+        raise ConflictError(
+            f"layout {layout} has no complete copy to keep on the head",
+            hint="a local copy needs layout raid1 or mirror",
+        )
+    _check_managers(context, "a local copy")
+
+
+def _check_managers(context: PlanningContext, what: str) -> None:
+    """An older manager would drop the settings."""
+    cluster = context.records.the_cluster()
+    if older := _older(context, (*cluster.managers, *cluster.new_managers)):
+        raise older_release(older, what)
+
+
+def _check_job_managers(context: PlanningContext, what: str) -> None:
+    """An older manager cannot load these jobs, so the first one needs the word of all managers."""
+    _check_managers(context, what)
+    cluster = context.records.the_cluster()
+    for node in () if _has_jobs(context) else (*cluster.managers, *cluster.new_managers):
+        if context.node_status[node].report is None:
+            raise UnreachableError(
+                f"manager {node} is unreachable, and has not reported whether it supports {what}",
+                hint=unreachable_hint(node),
+            )
+
+
+def _has_jobs(context: PlanningContext) -> bool:
+    return any(job.kind in MOVING_JOBS for job in context.records.jobs.values())
+
+
+def check_placement_managers(context: PlanningContext, managers: Iterable[NodeId]) -> None:
+    """Raises ConflictError if one of the future managers is too old for the records."""
+    older, records = _older(context, managers), context.records
+    if older and (
+        _has_jobs(context)
+        or any(volume.disk_class or volume.local_copy for volume in records.volumes.values())
+    ):
+        raise older_release(older, "managing a cluster with classes, local copies or rebalancing")
+
+
+def _older(context: PlanningContext, nodes: Iterable[NodeId]) -> list[NodeId]:
+    statuses = {node: context.node_status[node] for node in nodes}
+    return [node for node, status in statuses.items() if status.report and not status.knows_classes]

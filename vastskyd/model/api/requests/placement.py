@@ -1,0 +1,35 @@
+"""Defines the requests that decide on which disks volumes are stored."""
+
+from vastskyd.model.api.requests.base import ChangeRequest, UserRequest
+
+
+class SetDiskClass(ChangeRequest):
+    """Changes a disk's class. No data is moved."""
+
+    disk: str
+    disk_class: str
+    """The disk's class, such as `ssd` or `hdd`: 1 to 32 lower-case letters, digits and hyphens."""
+
+
+class SetVolumeClass(ChangeRequest):
+    """Changes a volume's class, and moves its legs to disks of that class."""
+
+    volume: str
+    disk_class: str
+    """Store the volume only on disks of this class. API: An empty string allows any disk."""
+
+
+class SetLocalCopy(ChangeRequest):
+    """Sets whether a volume keeps a copy on its head."""
+
+    volume: str
+    local_copy: bool
+    """Move one copy to the volume's head once it has been attached there for ten minutes."""
+
+
+class Rebalance(ChangeRequest):
+    """Moves legs from full disks to empty ones, and into the class of their volume."""
+
+
+class PlanRebalance(UserRequest):
+    """Reports what rebalancing would move."""
