@@ -5,11 +5,13 @@ import * as api from "./api.js";
 import {
     badge, button, card, commaList, hostLink, link, message, note, pager, properties, stackedBar, time, volumeLink,
 } from "./components.js";
+import { withErrorReport } from "./dialog.js";
 import * as dialogs from "./disk_dialogs.js";
 import { h } from "./dom.js";
 import { eventsCard, loadRecentEvents } from "./events_page.js";
 import { diskName, format, number, size } from "./format.js";
 import { diskState, smartHealth } from "./labels.js";
+import { rebalance, setDiskClass } from "./placement_dialogs.js";
 import { pageSortNote, sortedTable } from "./table.js";
 
 const _ = cockpit.gettext;
@@ -34,7 +36,8 @@ export function viewList({ disks, next }, options) {
         unhealthy.length > 0 && section(_("Disks that need attention"), unhealthy),
         candidates.length > 0 && section(_("New disks"), candidates,
             candidates.length > 1 && button(_("Enrol several"), () => dialogs.enrolSeveral(candidates))),
-        (healthy.length > 0 || unhealthy.length === 0) && section(_("Enrolled disks"), healthy),
+        (healthy.length > 0 || unhealthy.length === 0) && section(_("Enrolled disks"), healthy,
+            healthy.length > 1 && button(_("Rebalance"), withErrorReport(rebalance))),
         pageSortNote(options, next),
         pager(["disks"], options, next),
     ];
@@ -45,6 +48,8 @@ export function diskTable(label, rows, { showHost }) {
         { title: _("Disk"), sortBy: disk => disk.path, cell: disk => link(["disks", disk.id || diskName(disk)], {}, disk.path) },
         showHost && { title: _("Host"), sortBy: disk => disk.node, cell: disk => hostLink(disk.node) },
         { title: _("State"), sortBy: disk => diskState(disk)[0], cell: disk => badge(diskState(disk)) },
+        rows.some(disk => disk.disk_class) &&
+            { title: _("Disk class"), sortBy: disk => disk.disk_class, cell: disk => disk.disk_class },
         { title: _("Size"), numeric: true, sortBy: disk => disk.size_bytes, cell: disk => size(disk.size_bytes) },
         rows.some(disk => disk.id) &&
             { title: _("Free"), numeric: true, sortBy: disk => usableBytes(disk) ?? -1, cell: freeSpace },
@@ -90,12 +95,14 @@ export async function loadOne(_options, name) {
 }
 
 export function viewOne({ disk, events }) {
+    const actions = [disk.id && button(_("Change class"), () => setDiskClass(disk)), action(disk)];
     return [
-        card(format(_("Disk $0"), diskName(disk)), { key: "disk", actions: action(disk) },
+        card(format(_("Disk $0"), diskName(disk)), { key: "disk", actions },
             disk.serial && h("p", { class: "serial" }, note(_("Serial number")), " ", h("strong", null, disk.serial)),
             properties(
                 [_("State"), badge(diskState(disk)), disk.message && h("div", null, message(disk.message))],
                 [_("Host"), hostLink(disk.node)],
+                [_("Disk class"), disk.disk_class],
                 [_("Size"), size(disk.size_bytes)],
                 [_("Free"), freeSpace(disk)],
                 [_("Zeroed free space"), disk.zeroing && size(disk.zeroed_bytes)],

@@ -16,6 +16,8 @@ const CANCEL_EFFECTS = {
     create: _("The volume is deleted."),
     attach: _("The volume is detached."),
     retire: _("The disk stays in the cluster."),
+    rebalance: _("Data that has moved stays where it is."),
+    relocate: _("Data that has moved stays where it is."),
     scrub: _("The volume is not affected."),
     backup: _("Earlier backups are not affected."),
     restore: _("The volume is deleted."),

@@ -124,6 +124,8 @@ const JOBS = {
     drain: _("Draining $0"),
     enrol: _("Enrolling disk $0"),
     retire: _("Retiring disk $0"),
+    rebalance: _("Rebalancing cluster $0"),
+    relocate: _("Moving volume $0 to its class"),
     create: _("Creating volume $0"),
     delete: _("Deleting volume $0"),
     attach: _("Attaching volume $0"),

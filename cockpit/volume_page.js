@@ -15,6 +15,7 @@ import * as iscsiDialogs from "./iscsi_dialogs.js";
 import { jobsCard } from "./job_list.js";
 import { legState, volumeHealth } from "./labels.js";
 import { redundancyText, toleranceText } from "./layouts.js";
+import { setLocalCopy, setVolumeClass } from "./placement_dialogs.js";
 import { serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
 import * as snapshotDialogs from "./snapshot_dialogs.js";
 import { startSampling, statisticsOf, stopSampling } from "./statistics.js";
@@ -151,10 +152,17 @@ const legsTable = (label, segments) =>
 function legsCard(volume) {
     const buttons = [
         button(_("Change redundancy"), () => dialogs.setRedundancy(volume)),
+        button(_("Change class"), () => setVolumeClass(volume)),
+        (volume.local_copy || !volume.parity_legs) && button(_("Local copy"), () => setLocalCopy(volume)),
         volume.copies > 1 &&
             button(_("Scrub"), () => dialogs.scrub(volume), { blocker: !volume.head && _("Attach the volume first") }),
     ];
     return card(redundancyText(volume), { key: "legs", actions: buttons },
+        volume.disk_class && h("p", { class: "note" }, format(volume.outside_class
+            ? _("Some legs are not on disks of its class, $0.")
+            : _("Stored on disks of class $0."), volume.disk_class)),
+        volume.local_copy && h("p", { class: "note" },
+            _("A copy is kept on the volume's host."), volume.local_copy_note && ` (${volume.local_copy_note})`),
         volume.auto_legs && h("p", { class: "note" }, _("A leg is added when a storage host is added.")),
         volume.cache === "write-back" && h("p", { class: "note" },
             _("Write-back caching: only flushed writes are durable."), volume.cache_note && ` (${volume.cache_note})`),

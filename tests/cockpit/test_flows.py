@@ -196,6 +196,33 @@ def test_retire_disk(host: SimulatedHost, show: Show) -> None:
     assert disk not in host.do(lambda cluster: disks_of(cluster, "web"))
 
 
+def test_classes_local_copy_and_rebalancing(host: SimulatedHost, show: Show) -> None:
+    host.do(create("web"))
+    (disk, *_) = host.do(lambda cluster: disks_of(cluster, "web"))
+    page = show(host).go("volumes/web")
+    page.click("Change class")
+    page.fill("Disk class", "ssd")
+    page.shows("vastskyctl volume set web --class ssd")
+    page.click("Save")
+    page.shows("Stored on disks of class ssd.")
+    page.click("Local copy")
+    page.click("Keep a copy", css="label")
+    page.click("Save")
+    page.shows("A copy is kept on the volume's host.")
+    page.click(disk.partition(":")[2])
+    page.shows(f"Disk {disk}")
+    page.click("Change class")
+    page.fill("Disk class", "cold")
+    page.click("Save")
+    page.shows(f"Changed the class of {disk}")
+    page = page.go("disks")
+    page.click("Rebalance")
+    page.shows("would move, copying", "vastskyctl cluster rebalance")
+    page.click("Rebalance")
+    page.shows("Rebalanced the disks")
+    assert disk not in host.do(lambda cluster: disks_of(cluster, "web"))
+
+
 def test_grow_standby_copies_rename_scrub_and_clone(host: SimulatedHost, show: Show) -> None:
     host.do(create("web", attached="host1"))
     page = show(host).go("volumes/web")

@@ -124,6 +124,11 @@ def _nodes() -> list[str]:
     return [str(node.id) for node in answer.nodes] if answer else []
 
 
+def _classes() -> list[str]:
+    answer = _ask(requests.ListDisks(), views.DiskList)
+    return sorted({disk.disk_class for disk in answer.disks} - {""}) if answer else []
+
+
 def _heads() -> list[str]:
     answer = _ask(requests.ListNodes(), views.NodeList)
     return [str(node.id) for node in answer.nodes if Role.HEAD in node.roles] if answer else []
@@ -230,6 +235,7 @@ backup_names = _completer(_latest_backups)
 backup_target_names = _completer(_backup_targets)
 node_names = _completer(_nodes)
 head_names = _completer(_heads)
+class_names = _completer(_classes)
 job_ids = _completer(lambda: _jobs(running=False))
 running_job_ids = _completer(lambda: _jobs(running=True))
 setting_keys = _completer(_settings)

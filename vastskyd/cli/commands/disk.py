@@ -4,7 +4,7 @@ import click
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.disk_args import disks, nodes_and_paths
-from vastskyd.cli.completion import disk_names, disks_to_enrol, node_names
+from vastskyd.cli.completion import class_names, disk_names, disks_to_enrol, node_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_each, start_jobs
 from vastskyd.cli.options import (
@@ -25,8 +25,8 @@ from vastskyd.model.units import format_size
 
 _COLUMNS = (
     Column("NODE"), Column("DISK", least=16), Column("SIZE"), Column("FREE", spare=1),
-    Column("STATE"), Column("SERIAL", spare=4), Column("ID", spare=2), Column("PATH", spare=3),
-    Column("MESSAGE", least=16),
+    Column("STATE"), Column("CLASS", spare=1), Column("SERIAL", spare=4), Column("ID", spare=2),
+    Column("PATH", spare=3), Column("MESSAGE", least=16),
 )  # fmt: skip
 
 
@@ -80,7 +80,8 @@ def _row(view: views.DiskView) -> tuple[str, ...]:
     state = "in-use" if _is_in_use(view) else paint(view.state)
     name = short_name(view)
     return (
-        view.node, name, size, free, state, view.serial, view.id, view.path, view.message
+        view.node, name, size, free, state, view.disk_class, view.serial, view.id, view.path,
+        view.message,
     )  # fmt: skip
 
 
@@ -220,3 +221,33 @@ def fail(
         )
         verb, participle = ("unmark", "unmarked") if undo else ("fail", "marked")
         change_each(client, changes, verb, participle, as_json=as_json)
+
+
+@disk.command("set")
+@click.argument("words", nargs=-1, required=True, metavar="NODE PATH | [NODE:]PATH... | ID...",
+                callback=not_empty, shell_complete=disk_names)  # fmt: skip
+@option("--class", "disk_class", field=requests.SetDiskClass.disk_class, required=True,
+        metavar="CLASS", shell_complete=class_names)  # fmt: skip
+@change_options
+@json_option
+def set_(words: tuple[str, ...], disk_class: str, options: RequestOptions, as_json: bool) -> None:
+    """Change the class of disks.
+
+    A disk is enrolled as `hdd` if the kernel reports that it rotates, and otherwise as `ssd`. No
+    data is moved until `vastskyctl cluster rebalance`. A path without NODE refers to this host.
+
+    \b
+    Examples:
+      vastskyctl disk set store1:/dev/sdb --class ssd
+      vastskyctl disk set store1:/dev/sdc store2:/dev/sdc --class archive
+
+    With --json: Done.
+    """
+    with connect() as client:
+        changes = options.apply_each(
+            {
+                name: requests.SetDiskClass(disk=name, disk_class=disk_class)
+                for name in disks(client, words)
+            }
+        )
+        change_each(client, changes, "set", "changed", as_json=as_json)

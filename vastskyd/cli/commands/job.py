@@ -118,12 +118,12 @@ def wait(job_id: str, as_json: bool) -> None:
 @change_options
 @json_option
 def cancel(job_id: str, options: RequestOptions, as_json: bool) -> None:
-    """Cancel a backup job, or one that creates, attaches or scrubs a volume or retires a disk.
+    """Cancel a backup, creation, attach, scrub, retirement, rebalancing or change of class.
 
     A partly created or restored volume is deleted, a partly attached one is detached, a partial
-    backup is discarded, and a partly retired disk stays in use. Other jobs cannot be cancelled: the
-    cluster would start a rebuild again, and a detach or an enrolment may already have changed its
-    host.
+    backup is discarded, a partly retired disk stays in use, and legs that have moved stay where
+    they are. Other jobs cannot be cancelled: the cluster would start a rebuild again, and a detach
+    or an enrolment may already have changed its host.
 
     \b
     Example:

@@ -20,6 +20,7 @@ def show_disk(view: views.DiskView) -> None:
             ("Disk", f"{view.node}:{view.path} ({view.id or 'not enrolled'})"),
             ("Device", view.device if view.device != view.path else ""),
             ("Serial", view.serial),
+            ("Class", view.disk_class),
             ("Size", free),
             ("Zeroed", _zeroed(view)),
             ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),

@@ -89,6 +89,8 @@ def show_volume(view: views.VolumeView) -> None:
             ("Head", f"{view.head} ({paint(view.attachment)})" if view.attachment else view.head),
             ("Standby", ", ".join(view.standby)),
             ("Device", view.device),
+            ("Class", view.disk_class + " (some legs are in another class)" * view.outside_class),
+            ("Local copy", _local_copy(view)),
             ("Transport", view.transport if view.transport is not Transport.NBD else ""),
             ("Cache", _cache(view)),
             ("Initiators", ", ".join(view.initiators)),
@@ -151,6 +153,12 @@ def _cache(view: views.VolumeView) -> str:
     if view.cache_note:
         return f"{view.cache} ({view.cache_note})"
     return view.cache if view.cache is CacheMode.WRITE_BACK else ""
+
+
+def _local_copy(view: views.VolumeView) -> str:
+    if view.local_copy_note:
+        return f"wanted; {view.local_copy_note}"
+    return "yes" if view.local_copy else ""
 
 
 def _schedule(view: views.VolumeView) -> str:

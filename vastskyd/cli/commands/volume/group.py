@@ -15,7 +15,7 @@ from vastskyd.cli.commands.volume.arguments import (
 )
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.commands.volume.local_attach import ask_volume, this_head
-from vastskyd.cli.completion import head_names
+from vastskyd.cli.completion import class_names, head_names, node_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import (
     check_request,
@@ -209,6 +209,11 @@ class WithSize(click.Command):
         default_text="the cluster's")  # fmt: skip
 @option("--cache", field=requests.CreateVolume.cache, type=choice(CacheMode),
         default_text="the cluster's")  # fmt: skip
+@option("--class", "disk_class", field=requests.CreateVolume.disk_class, default="",
+        metavar="CLASS", default_text="any disk", shell_complete=class_names)  # fmt: skip
+@option("--local-copy", field=requests.CreateVolume.local_copy, is_flag=True)
+@option("--near", field=requests.CreateVolume.near, default="", metavar="NODE",
+        shell_complete=node_names)  # fmt: skip
 @option("--thin", field=requests.CreateVolume.thin, is_flag=True)
 @option("--attach", is_flag=True, help="Attach the new volume to this host.")
 @change_options
@@ -221,6 +226,9 @@ def create(
     standby: tuple[str, ...],
     transport: str | None,
     cache: str | None,
+    disk_class: str,
+    local_copy: bool,
+    near: str,
     thin: bool,
     attach: bool,
     options: RequestOptions,
@@ -235,6 +243,7 @@ def create(
     Examples:
       vastskyctl volume create data 100G --attach
       vastskyctl volume create db 2T --copies 3
+      vastskyctl volume create vm17 40G --class ssd --near head1 --local-copy
       vastskyctl volume create archive 3T --layout raid5 --legs 4
       vastskyctl volume create mail 50G --standby head1 --standby head2
       vastskyctl volume create scratch 1T --thin
@@ -258,6 +267,9 @@ def create(
         standby=tuple(NodeId(head) for head in standby),
         transport=Transport(transport) if transport else None,
         cache=CacheMode(cache) if cache else None,
+        disk_class=disk_class,
+        local_copy=local_copy,
+        near=near,
         thin=thin,
         **shape,
     )
@@ -272,8 +284,10 @@ def create(
 @volume.command(cls=WithSize)
 @size_argument
 @layout_options
+@option("--class", "disk_class", field=requests.ExplainPlacement.disk_class, default="",
+        metavar="CLASS", shell_complete=class_names)  # fmt: skip
 @json_option
-def explain(size: int, shape: Shape, as_json: bool) -> None:
+def explain(size: int, shape: Shape, disk_class: str, as_json: bool) -> None:
     """Show whether a volume of SIZE would fit, with the reason for each disk.
 
     \b
@@ -287,7 +301,11 @@ def explain(size: int, shape: Shape, as_json: bool) -> None:
     metadata, so a 10 GiB volume does not fit into exactly 10 GiB of free space.
     """
     request = requests.ExplainPlacement(
-        size_bytes=size, copies=shape["copies"], layout=shape["layout"], legs=shape["legs"]
+        size_bytes=size,
+        copies=shape["copies"],
+        layout=shape["layout"],
+        legs=shape["legs"],
+        disk_class=disk_class,
     )
     with connect() as client:
         found = client.ask(request, views.Placement)

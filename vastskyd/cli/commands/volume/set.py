@@ -7,7 +7,7 @@ import click
 from vastskyd.cli.commands.volume.arguments import name_argument
 from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_count, legs_option
 from vastskyd.cli.commands.volume.local_attach import ask_volume
-from vastskyd.cli.completion import head_names
+from vastskyd.cli.completion import class_names, head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_settings, start_job
 from vastskyd.cli.options import (
@@ -16,6 +16,7 @@ from vastskyd.cli.options import (
     choice,
     json_option,
     no_wait_option,
+    not_empty,
     option,
     optional_duration_s,
 )
@@ -36,6 +37,10 @@ _KEEP = 24
         metavar="N")  # fmt: skip
 @option("--layout", field=requests.SetLayout.layout, type=choice(Layout))
 @legs_option("unchanged, or the number of storage hosts")
+@option("--class", "disk_class", field=requests.SetVolumeClass.disk_class, metavar="CLASS",
+        callback=not_empty, shell_complete=class_names)  # fmt: skip
+@option("--no-class", is_flag=True, help="Allow the volume on any disk.")
+@option("--local-copy/--no-local-copy", field=requests.SetLocalCopy.local_copy, default=None)
 @option("--standby", field=requests.SetStandby.heads, multiple=True, metavar="HEAD",
         shell_complete=head_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
@@ -56,6 +61,9 @@ def set_(
     copies: int | None,
     layout: str | None,
     legs: Legs,
+    disk_class: str | None,
+    no_class: bool,
+    local_copy: bool | None,
     transport: str | None,
     cache: str | None,
     every_s: float | None,
@@ -64,7 +72,7 @@ def set_(
     no_wait: bool,
     as_json: bool,
 ) -> None:
-    """Change a volume's copies, layout, legs, standby heads, transport, cache or snapshot schedule.
+    """Change a volume's redundancy, placement, standby heads, transport, cache or schedule.
 
     All settings can be changed online. New copies are synchronized in the background. When the
     number of copies is reduced, copies on failing or retiring disks are removed first, then copies
@@ -76,13 +84,15 @@ def set_(
       vastskyctl volume set data --layout raid6
       vastskyctl volume set archive --legs 5
       vastskyctl volume set archive --layout raid1 --copies 2
+      vastskyctl volume set data --class hdd
+      vastskyctl volume set data --local-copy
       vastskyctl volume set data --standby head1 --standby head2
       vastskyctl volume set data --no-standby
       vastskyctl volume set data --transport iscsi
       vastskyctl volume set data --cache write-back
       vastskyctl volume set data --snapshot-every 1h --keep 24
 
-    With --json: VolumeView; Job with --copies, --layout or --legs.
+    With --json: VolumeView; Job with --copies, --layout, --legs, --class or --no-class.
     \f
     A removed copy is wiped before its space is reused. Adding a copy to a `linear` volume converts
     it to `raid1`; converting to `linear` requires `--copies 1`.
@@ -106,11 +116,20 @@ def set_(
     if cache:
         changes["cache"] = requests.SetVolumeCache(volume=name, cache=CacheMode(cache))
     reshaped = copies or layout or legs != NO_LEGS
+    if local_copy is not None:
+        changes["local-copy"] = requests.SetLocalCopy(volume=name, local_copy=local_copy)
+    if disk_class or no_class:
+        if reshaped or (disk_class and no_class):
+            raise click.UsageError(
+                "specify only one of --class, --no-class and a change of copies, layout or legs"
+            )
+        changes["class"] = requests.SetVolumeClass(volume=name, disk_class=disk_class or "")
     scheduled = every_s is not None or keep is not None
     if (standby and no_standby) or not (changes or reshaped or scheduled):
         raise click.UsageError(
             "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
-            " --snapshot-every TIME, and either --standby HEAD or --no-standby"
+            " --class CLASS, --local-copy, --snapshot-every TIME, and either --standby HEAD or"
+            " --no-standby"
         )
     with connect() as client:
         if reshaped:
@@ -153,7 +172,7 @@ def _send(
     as_json: bool,
 ) -> None:
     """Sends the requests. The one that starts a job goes last, and the job is awaited."""
-    job = changes.pop("copies", None)
+    job = changes.pop("copies", None) or changes.pop("class", None)
     if job is None:
         change_settings(
             client, changes, f"set {name}: done", as_json=as_json,
