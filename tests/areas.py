@@ -38,6 +38,10 @@ AREAS = {
         "devicemapper dm_mirror.py layout_changes.py copy_changes.py grow",
         "kernel[dm] /test_mirror_ /test_copies_ /test_growth_",
     ),
+    "placement": Area(
+        "placement balanc moves.py move_planner.py fill_levels.py marks.py disk_classes.py",
+        "/test_placement_",
+    ),
     "snapshots": Area(
         "pool snapshot clone volume/export volume/import vastskyd/stream/",
         "kernel[thin] /test_snapshots_ /test_thin_ /test_clones_ /test_exports_ /test_database_"

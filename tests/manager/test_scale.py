@@ -8,8 +8,10 @@ import pytest
 
 from tests.instructions import Instructions
 from tools.bench.scale import COPIES, DISKS, LENGTH_BYTES, Bench, fill, report_of, with_news
+from vastskyd.manager.rules import balance
 from vastskyd.manager.state import pending_volumes
 from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.marks import has_marks
 from vastskyd.model.api import requests
 from vastskyd.model.ondisk.disk_metadata import EXTENTS_MAX
 from vastskyd.model.protocol import peer_requests
@@ -79,6 +81,32 @@ def test_a_large_cluster_is_little_more_work_than_a_small_one(
     small, large = asyncio.run(measured(SMALL)), asyncio.run(measured(SMALL * FACTOR))
     each = (large - small) / (SMALL * (FACTOR - 1) * DISKS)
     assert each <= each_most, f"{each:.0f} steps for each, {large} and not {small}"
+
+
+def test_rebalancing_plans_in_bounded_rounds_and_not_for_each_report(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr(balance, "ROUND_S", 3600.0)
+    monkeypatch.setattr(balance, "_STEPS", 100)
+
+    async def measured(volumes: int) -> tuple[int, int]:
+        store = SqliteStore(tmp_path / f"{volumes}.db")
+        fill(store, volumes, 8)
+        bench = Bench(8, store)
+        await bench.connect()
+        await bench.unbalance()
+        await bench.ask(requests.Rebalance())
+        with Instructions() as planning:
+            await bench.manager._reconcile()
+        assert any(map(has_marks, bench.manager.records.volumes.values()))
+        await asyncio.gather(*bench.manager._pushes.values())
+        with Instructions() as reporting:
+            await news(bench)
+        store.close()
+        return planning.count, reporting.count
+
+    small, large = asyncio.run(measured(400)), asyncio.run(measured(1600))
+    assert all(more < 1.5 * fewer for fewer, more in zip(small, large, strict=True)), (small, large)
 
 
 def test_no_desired_state_is_sent_before_all_volumes_are_examined(

@@ -21,6 +21,8 @@ DEFAULT_SAMPLE = {
     "two-hosts/backing-up/restore": DONE,
     "one-host/disk-missing/backup": DONE,
     "two-hosts/healthy/grow": DONE,
+    "two-hosts/host-down/rebalance": WAITS,
+    "two-hosts/served/class": DONE,
     "two-hosts/served/clone": DONE,
     "two-hosts/served/rollback": DONE,
     "two-hosts/mounted/maintain-head": DONE,

@@ -9,6 +9,7 @@ import pytest
 from tests.sim import stores
 from tests.sim.backups import BACK_UP, PASSWORD, URL
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
+from tests.sim.moves import add_disk
 from tests.sim.test_cluster import simulate
 from tests.sim.test_maintenance import maintain
 from tests.sim.test_manager_changes import set_managers
@@ -46,6 +47,19 @@ async def enrol(cluster: SimCluster) -> tuple[Job, str]:
 async def retire(cluster: SimCluster) -> tuple[Job, str]:
     (disk,) = (await cluster.ask(requests.ListDisks(node="s1"))).disks
     return await starting(requests.RetireDisk(disk=disk.id), "s1")(cluster)
+
+
+async def rebalance(cluster: SimCluster) -> tuple[Job, str]:
+    await cluster.create("w", 16 * MIB, copies=3)
+    await cluster.create("x", 16 * MIB, copies=3)
+    await add_disk(cluster, "s1")
+    return await starting(requests.Rebalance(), "s1")(cluster)
+
+
+async def relocate(cluster: SimCluster) -> tuple[Job, str]:
+    for host in ("s1", "s2", "s3"):
+        await add_disk(cluster, host, rotational=True)
+    return await starting(requests.SetVolumeClass(volume="v", disk_class="hdd"), "h2")(cluster)
 
 
 async def rebuild(cluster: SimCluster) -> tuple[Job, str]:
@@ -101,6 +115,8 @@ STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.ENROL, enrol),
     (JobKind.RETIRE, retire),
     (JobKind.REBUILD, rebuild),
+    (JobKind.RELOCATE, relocate),
+    (JobKind.REBALANCE, rebalance),
     (JobKind.CREATE, starting(requests.CreateVolume(name="w", size_bytes=8 * MIB, copies=3), "s2")),
     (JobKind.ATTACH, starting(requests.AttachVolume(volume="v", head=H2), "h2", attach=False)),
     (JobKind.DETACH, starting(requests.DetachVolume(volume="v"), "h2")),

@@ -325,6 +325,16 @@ class Bench:
     async def ask(self, request: Record) -> Any:
         return await self.manager.execute(request)
 
+    async def unbalance(self) -> None:
+        """Shrinks the disks of nine in ten nodes until they are 80% full."""
+        context, spared = self.manager._context(), set(self.nodes[::10])
+        for disk in list(context.records.disks.values()):
+            if disk.node not in spared:
+                end_bytes = MIB + context.records.indexes.used_bytes.get(disk.id, 0) * 5 // 4
+                context.records.put(msgspec.structs.replace(disk, area_end_bytes=end_bytes))
+        await self.manager._commit(context)
+        await self.settle()
+
 
 def fill(store: SqliteStore, volumes: int, nodes: int) -> None:
     """Writes the records of a cluster of that size."""
@@ -404,6 +414,13 @@ async def measure(path: Path, nodes: int) -> dict[str, float]:
     manager.session_changed(node, up=False)
     await timed("a node is lost: its first pass", one_pass())
     found["memory, MiB"] = memory_mib()
+    manager.session_changed(node, up=True)
+    await bench.unbalance()
+    await timed("unbalanced disks: status", bench.ask(requests.ShowStatus()))
+    await timed("... a dry run of rebalancing", bench.ask(requests.PlanRebalance()))
+    await timed("... starting it", bench.ask(requests.Rebalance()))
+    await timed("... its first round", one_pass())
+    await timed("... a pass between rounds", one_pass())
     bench.store.close()
     return found
 

@@ -3,7 +3,7 @@
 import asyncio
 import math
 
-from tests.sim import backups, stores
+from tests.sim import backups, moves, stores
 from tests.sim.cross.scenario import IQN, SETTLE_S, Scenario, Setup
 from tests.sim.invariants import possible_values
 from tests.sim.shares import add_user, new_share, served
@@ -392,6 +392,45 @@ class ChangeCache(Operation):
         await self.cluster.ask(requests.SetVolumeCache(volume=self.scenario.name, cache=cache))
 
 
+class Rebalance(Operation):
+    """Every host has got another disk. The volume's share of the first ones is small, so they are
+    filled with a volume that cannot move."""
+
+    needs_hosts = needs_space = True
+
+    async def prepare(self) -> None:
+        cluster = self.cluster
+        if not self.scenario.setup.is_large:
+            for disk in range(len(cluster.state().disks)):
+                await cluster.create(f"ballast{disk}", 96 * MIB, copies=1)
+        self._before = moves.all_extents(cluster)
+        for host in cluster.heads:
+            await moves.add_disk(cluster, host)
+
+    async def start(self) -> Job:
+        return await self.cluster.start_job(requests.Rebalance())
+
+    async def completed(self, job: Job | None) -> None:
+        assert job is not None
+        assert not self._before <= moves.all_extents(self.cluster) or "v w" in job.message
+
+
+class ChangeClass(Operation):
+    needs_hosts = needs_space = True
+
+    async def prepare(self) -> None:
+        for host in self.cluster.heads:
+            for _ in range(self.scenario.setup.disks):
+                await moves.add_disk(self.cluster, host, rotational=True)
+
+    async def start(self) -> Job:
+        request = requests.SetVolumeClass(volume=self.scenario.name, disk_class="hdd")
+        return await self.cluster.start_job(request)
+
+    async def completed(self, job: Job | None) -> None:
+        assert not self.cluster.state_of(self.scenario.name).outside_class
+
+
 class MaintainHead(Operation):
     """Switches the host off when the cluster says that it can be, and then on again."""
 
@@ -497,6 +536,8 @@ OPERATIONS: dict[str, type[Operation]] = {
     "narrow": Narrow,
     "transport": ChangeTransport,
     "cache": ChangeCache,
+    "rebalance": Rebalance,
+    "class": ChangeClass,
     "maintain-head": MaintainHead,
     "maintain-peer": MaintainPeer,
     "empty-head": EmptyHead,

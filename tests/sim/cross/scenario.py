@@ -75,7 +75,7 @@ class Setup:
         return cluster
 
 
-_RESHAPING = ("grow", "layout", "widen", "narrow")
+_RESHAPING = ("grow", "layout", "widen", "narrow", "rebalance", "class")
 _ON_SEGMENTS = (*_RESHAPING, "snapshot", "rollback", "clone", "backup", "restore", "transport")
 _ON_HOSTS = ("maintain-head", "maintain-peer", "empty-head")
 SETUPS = {
