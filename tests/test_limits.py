@@ -11,6 +11,7 @@ from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
 from vastskyd.dbus.call_limits import MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
 from vastskyd.head import leg_monitor
 from vastskyd.manager.commands import dispatch, join, store_creation
+from vastskyd.manager.rules import balance
 from vastskyd.manager.state import new_segments
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
@@ -70,6 +71,7 @@ EXPECTED = {
         min(leg_monitor._PARITY_FACTOR * TIMES.leg_timeout_s, leg_monitor._PARITY_MAX_S)
     ),
     "overhead per disk": format_size(AREA_START_BYTES),
+    "concurrent moves for placement": str(balance._MOVES_MAX),
     "extents per disk": str(EXTENTS_MAX),
     "nodes": f"{WireLimits().sessions:,}",
     "managers": "1, 3 or 5",
@@ -121,6 +123,7 @@ def test_limits_match_the_code() -> None:
         "access key",
         "node",
         "rack",
+        "disk class",
         "cluster",
     }
     assert set(rows()) == {*EXPECTED, *ABOUT, *names}
