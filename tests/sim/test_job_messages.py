@@ -50,8 +50,9 @@ async def retire(cluster: SimCluster) -> tuple[Job, str]:
 
 
 async def rebalance(cluster: SimCluster) -> tuple[Job, str]:
-    await cluster.create("w", 16 * MIB, copies=3)
-    await cluster.create("x", 16 * MIB, copies=3)
+    for name in ("w", "x", "y", "z"):
+        await cluster.create(name, 16 * MIB, copies=3)
+        await cluster.attach(name)
     await add_disk(cluster, "s1")
     return await starting(requests.Rebalance(), "s1")(cluster)
 

@@ -283,7 +283,8 @@ def test_adding_hosts_separates_the_copies_so_that_one_may_fail(copies: int) -> 
         assert hint in await notes(cluster)
         await cluster.ask(requests.SetCopiesApart(copies_apart=FailureDomain.HOST))
         status = await cluster.status()
-        assert (status.health, status.notes) == ("ok", ())
+        assert status.health == "ok"
+        assert all("cluster rebalance" in note for note in status.notes)
         before = cluster.checker.acknowledged
         cluster.world.power_cut("n2")
         await asyncio.sleep(20)

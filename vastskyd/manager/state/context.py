@@ -309,13 +309,15 @@ class PlanningContext(msgspec.Struct, frozen=True):
         """Returns the free space that the policy allows on the emptiest nodes: at least `nodes_min`
         nodes, including some from each rack. Examining all disks of a large cluster is too slow.
         """
-        wanted, near = policy.disk_class, policy.near
+        near, disks = policy.near, list(self.records.disks.values())
+        if policy.disk_class:
+            disks = [disk for disk in disks if disk.disk_class == policy.disk_class]
         by_size: dict[int, dict[NodeId, int]] = {}
-        for disk in self.records.disks.values():
-            if disk.state is DiskState.ONLINE and not disk.slow and wanted in ("", disk.disk_class):
+        for disk in disks:
+            if disk.state is DiskState.ONLINE and not disk.slow:
                 by_node = by_size.setdefault(disk.sector_bytes, {})
                 by_node[disk.node] = by_node.get(disk.node, 0) + self.free_bytes(disk)
-        chosen = {node for node in self.records.nodes if node == near and self.takes_extents(node)}
+        chosen = {near} if near and self.takes_extents(near) else set()
         for by_node in by_size.values():
             taken: Counter[str] = Counter()
             for node in sorted(by_node, key=by_node.__getitem__, reverse=True):
