@@ -81,9 +81,9 @@ async def test_introspection_lists_properties_and_methods(
         ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".Failover",
         ".GetStatistics", ".Grow", ".ListChanges", ".Move",
         ".RemoveShareUser", ".Rename", ".Rollback",
-        ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetCopies",
-        ".SetForGuest", ".SetLabels",
-        ".SetLayout", ".SetShare", ".SetSharePassword", ".SetShared",
+        ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetClass",
+        ".SetCopies", ".SetForGuest", ".SetLabels",
+        ".SetLayout", ".SetLocalCopy", ".SetShare", ".SetSharePassword", ".SetShared",
         ".SetSnapshotSchedule", ".SetStandby",
         ".SetTransport", ".Share", ".Snapshot", ".StopServing", ".Unshare",
     ]  # fmt: skip

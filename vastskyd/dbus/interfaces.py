@@ -93,6 +93,16 @@ MANAGER = Interface(
             "Reports whether a volume of this size would fit, with the reason for each disk.",
         ),
         Method(
+            "PlanRebalance", requests.PlanRebalance, "Estimates what Rebalance would move.",
+        ),
+        Method(
+            "Rebalance", requests.Rebalance,
+            "Moves legs from full disks to empty ones, and into the class of their volume. Returns"
+            " the running job if there is one.",
+            Action.CHANGE_CLUSTER,
+            raises=(ConflictError,),
+        ),
+        Method(
             "CreateVolume", requests.CreateVolume,
             "Creates a volume. The job completes when the volume can be attached.",
             Action.CREATE_VOLUME,
@@ -261,6 +271,11 @@ DISK = Interface(
             Action.MANAGE_DISKS, target=("disk",),
             raises=(ConflictError, NotFoundError),
         ),
+        Method(
+            "SetClass", requests.SetDiskClass, "Changes the disk's class. No data is moved.",
+            Action.MANAGE_DISKS, target=("disk",),
+            raises=(ConflictError, NotFoundError),
+        ),
     ),
     properties=(
         Property("Id", "id"),
@@ -277,6 +292,7 @@ DISK = Interface(
         Property("SectorBytes", "sector_bytes"),
         Property("Zeroed", "zeroed_bytes"),
         Property("Zeroing", "zeroing"),
+        Property("Class", "disk_class"),
     ),
 )  # fmt: skip
 
@@ -356,6 +372,19 @@ VOLUME = Interface(
             "Converts the volume to another layout or number of legs online, segment by segment.",
             Action.CHANGE_VOLUME, target=("volume",),
             raises=(ConflictError, NoSpaceError, NotFoundError),
+        ),
+        Method(
+            "SetClass", requests.SetVolumeClass,
+            "Changes the volume's class. The job completes when all legs are on disks of that"
+            " class.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(ConflictError, NoSpaceError, NotFoundError),
+        ),
+        Method(
+            "SetLocalCopy", requests.SetLocalCopy,
+            "Sets whether the volume keeps a copy on its head.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(ConflictError, NotFoundError),
         ),
         Method(
             "SetTransport", requests.SetVolumeTransport,
@@ -484,6 +513,8 @@ VOLUME = Interface(
         Property("Shared", "shared"),
         Property("Users", "users"),
         Property("Initiators", "initiators"),
+        Property("Class", "disk_class"),
+        Property("LocalCopy", "local_copy"),
         Property("Thin", "thin"),
         Property("Labels", "labels"),
         Property("ForGuest", "for_guest"),

@@ -11,7 +11,7 @@ from vastskyd.model.errors import (
 )
 
 _DISK_JOBS = (JobKind.ENROL, JobKind.RETIRE)
-_CLUSTER_JOBS = (JobKind.MANAGE, JobKind.TARGET, JobKind.VERIFY, JobKind.PRUNE)
+_CLUSTER_JOBS = (JobKind.REBALANCE, JobKind.MANAGE, JobKind.TARGET, JobKind.VERIFY, JobKind.PRUNE)
 
 
 def _progress(job: Job) -> float:

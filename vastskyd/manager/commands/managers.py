@@ -4,6 +4,7 @@ import msgspec
 
 from vastskyd.manager.commands.copies import has_parity_volumes, older_release
 from vastskyd.manager.commands.guest_disks import check_new_managers
+from vastskyd.manager.commands.placement import check_placement_managers
 from vastskyd.manager.commands.service_checks import check_service_managers
 from vastskyd.manager.commands.uses import check_releases
 from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
@@ -26,9 +27,6 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     _check_set(context, cluster, wanted)
     check_service_managers(context, (node for node in wanted if node not in managers_of(cluster)))
     _check_features(context, wanted)
-    check_new_managers(context, wanted)
-    if any(volume.shared for volume in context.records.volumes.values()):
-        check_releases(context, wanted)
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
         if is_same:
@@ -56,6 +54,10 @@ def _check_features(context: PlanningContext, wanted: tuple[NodeId, ...]) -> Non
     older = [node for node in reported if not context.node_status[node].knows_write_back]
     if older and any(each.cached or each.cache is CacheMode.WRITE_BACK for each in volumes):
         raise older_release(older, "managing write-back volumes")
+    check_new_managers(context, wanted)
+    check_placement_managers(context, wanted)
+    if any(each.shared for each in volumes):
+        check_releases(context, wanted)
 
 
 def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:

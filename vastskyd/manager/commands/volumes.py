@@ -13,6 +13,7 @@ from vastskyd.manager.commands.copies import (
 )
 from vastskyd.manager.commands.guest_disks import check_managers
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
+from vastskyd.manager.commands.placement import check_new_placement
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.snapshots import (
     check_pools,
@@ -101,7 +102,8 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         check_raid456(context, *request.standby)
     if request.thin:
         check_pools(context, "a thin volume")
-    policy = placement_policy(context, copies, layout)
+    near = check_new_placement(context, request, layout)
+    policy = placement_policy(context, copies, layout, request.disk_class, near)
     if request.for_guest:
         policy = msgspec.structs.replace(policy, sector_bytes=SECTOR_BYTES)
     place = place_widest if request.auto_legs else place_new
@@ -123,6 +125,9 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         labels=labels,
         for_guest=request.for_guest,
         auto_legs=request.auto_legs,
+        disk_class=request.disk_class,
+        local_copy=request.local_copy,
+        home=near if request.local_copy else None,
         cache=request.cache or context.records.the_cluster().cache,
         shared=request.shared,
     )

@@ -26,6 +26,7 @@ class Indexes:
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
     `used_on` holds the shared volumes that each host uses.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
+    `outside_class` holds the volumes with legs on disks of another class.
     `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
     """
@@ -46,6 +47,7 @@ class Indexes:
         self.online: frozenset[DiskId] = frozenset()
         self.scheduled: frozenset[VolumeId] = frozenset()
         self.auto_legs: frozenset[VolumeId] = frozenset()
+        self.outside_class: frozenset[VolumeId] = frozenset()
         self.deletions = 0
         self._names: list[str] | None = None
         self._numbers: set[int] = set()
@@ -72,7 +74,7 @@ class Indexes:
             disks_of[each.node].add(each.id)
             if each.state is DiskState.ONLINE:
                 online.add(each.id)
-        scheduled, auto_legs = set(), set()
+        scheduled, auto_legs, outside_class = set(), set(), set()
         standby_for: dict[NodeId, set[VolumeId]] = defaultdict(set)
         used_on: dict[NodeId, set[VolumeId]] = defaultdict(set)
         for volume in volumes:
@@ -87,6 +89,8 @@ class Indexes:
                 scheduled.add(volume.id)
             if volume.auto_legs:
                 auto_legs.add(volume.id)
+            if volume.outside_class:
+                outside_class.add(volume.id)
             if volume.serving is not None:
                 made._follow_store(None, volume)
             made.named[volume.name] = volume.id
@@ -102,6 +106,7 @@ class Indexes:
         made.online = frozenset(online)
         made.scheduled = frozenset(scheduled)
         made.auto_legs = frozenset(auto_legs)
+        made.outside_class = frozenset(outside_class)
         return made
 
     def copy(self) -> "Indexes":
@@ -124,6 +129,7 @@ class Indexes:
         made.online = self.online
         made.scheduled = self.scheduled
         made.auto_legs = self.auto_legs
+        made.outside_class = self.outside_class
         made.deletions = self.deletions
         return made
 
@@ -161,6 +167,9 @@ class Indexes:
             case Volume() as volume:
                 if (isinstance(new, Volume) and new.auto_legs) != (volume.id in self.auto_legs):
                     self.auto_legs ^= {volume.id}
+                is_outside = isinstance(new, Volume) and new.outside_class
+                if is_outside != (volume.id in self.outside_class):
+                    self.outside_class ^= {volume.id}
                 _move(self.attached_on, _volume_at(old), _volume_at(new))
                 self._follow_name(old, new)
                 self._follow_schedule(old, new)

@@ -126,7 +126,7 @@ def release_legs(
 def suitable(
     context: PlanningContext, volume: Volume, spaces: Iterable[FreeSpace]
 ) -> list[FreeSpace]:
-    """Returns the disks that have the volume's sector size, on hosts that support the volume."""
+    """Returns the disks that have the volume's sector size and class, on hosts that support it."""
     sectors_bytes = sector_bytes(context, volume)
     return [
         space
@@ -141,7 +141,7 @@ def segments_max(volume: Volume) -> int:
 
 def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Placed:
     """Returns where more segments of the volume would be stored. Raises NoSpaceError."""
-    policy = placement_policy(context, volume.copies, volume.layout)
+    policy = placement_policy(context, volume.copies, volume.layout, volume.disk_class, volume.home)
     return _place(context, size_bytes, policy, lambda spaces: suitable(context, volume, spaces))
 
 
@@ -172,7 +172,7 @@ def place_new(
     zeroed = not pool.unzeroed or bool(policy.parity_legs)
     space, spaces = (
         thin_space(thin_data_bytes(size_bytes, zeroed=zeroed), pool),
-        _with_sectors(policy, context.free_spaces()),
+        _eligible(policy, context.free_spaces()),
     )
     while space.data_bytes > STEP_MIN_BYTES and not find_places(space.total_bytes, spaces, policy):
         space = thin_space(max(STEP_MIN_BYTES, align_down(space.data_bytes // 2)), pool)
@@ -209,23 +209,27 @@ def check_thin_size(size_bytes: int, policy: PlacementPolicy) -> None:
 
 
 def _place_anywhere(context: PlanningContext, size_bytes: int, policy: PlacementPolicy) -> Placed:
+    def emptiest(nodes_min: int) -> list[FreeSpace]:
+        return _eligible(policy, context.emptiest_spaces(policy, nodes_min))
+
+    if placed := place_on_emptiest(size_bytes, emptiest, policy):
+        return placed
     if not policy.sector_bytes:
-        placed = place_on_emptiest(size_bytes, context.emptiest_spaces, policy)
-        return placed or _place(context, size_bytes, policy, list)
-    choose = partial(_with_sectors, policy)
-    placed = place_on_emptiest(size_bytes, lambda n: choose(context.emptiest_spaces(n)), policy)
+        return _place(context, size_bytes, policy, policy.in_class)
     try:
-        return placed or _place(context, size_bytes, policy, choose)
+        return _place(context, size_bytes, policy, partial(_eligible, policy))
     except NoSpaceError as error:
-        if len(choose(context.free_spaces())) == len(context.free_spaces()):
+        spaces = context.free_spaces()
+        if _eligible(policy, spaces) == policy.in_class(spaces):
             raise
         only = f"a guest disk can use only disks with sectors of {policy.sector_bytes} bytes"
         hint = "enrol such disks, or create the volume without --for-guest"
         raise NoSpaceError(f"{only}: {error.message}", hint=hint) from error
 
 
-def _with_sectors(policy: PlacementPolicy, spaces: Iterable[FreeSpace]) -> list[FreeSpace]:
-    return [each for each in spaces if policy.sector_bytes in (0, each.location.sector_bytes)]
+def _eligible(policy: PlacementPolicy, spaces: Iterable[FreeSpace]) -> list[FreeSpace]:
+    in_class = policy.in_class(spaces)
+    return [each for each in in_class if policy.sector_bytes in (0, each.location.sector_bytes)]
 
 
 def _place(
@@ -247,7 +251,7 @@ def _place(
             raise with_absences(context, error) from error
         nodes = absent_nodes(context)
         hint = absence_hint(context, nodes)
-        if policy.parity_legs and choose is list:
+        if policy.parity_legs and choose == policy.in_class:
             hint += fewer_legs_hint(policy, min(policy.copies - 1, len({s.node for s in spaces})))
         raise NoSpaceError(
             f"cannot allocate {format_size(size_bytes)} in {policy.described} while"

@@ -24,6 +24,9 @@ class VolumeSettings(SparseRecord):
     labels: tuple[str, ...] = ()
     for_guest: bool = False
     auto_legs: bool = False
+    disk_class: str = ""
+    local_copy: bool = False
+    home: NodeId | None = None
     cache: CacheMode = CacheMode.WRITE_THROUGH
     cached: bool = False
     shared: bool = False
@@ -39,7 +42,8 @@ def settings_of(volume: Volume) -> VolumeSettings:
     has_cache = volume.cached or volume.cache is not _NONE.cache
     if volume.last_use or volume.shared:
         return _with_uses(volume)
-    is_plain = not (volume.standby or volume.serving or schedule or volume.auto_legs or has_cache)
+    has_placement = volume.auto_legs or volume.disk_class or volume.local_copy
+    is_plain = not (volume.standby or volume.serving or schedule or has_placement or has_cache)
     if is_plain and not (volume.labels or volume.for_guest):
         return _NONE
     return VolumeSettings(
@@ -50,6 +54,9 @@ def settings_of(volume: Volume) -> VolumeSettings:
         labels=volume.labels,
         for_guest=volume.for_guest,
         auto_legs=volume.auto_legs,
+        disk_class=volume.disk_class,
+        local_copy=volume.local_copy,
+        home=volume.home,
         cache=volume.cache,
         cached=volume.cached,
     )

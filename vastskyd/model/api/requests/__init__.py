@@ -61,6 +61,13 @@ from vastskyd.model.api.requests.local import (
     Subscribe,
     Unsubscribe,
 )
+from vastskyd.model.api.requests.placement import (
+    PlanRebalance,
+    Rebalance,
+    SetDiskClass,
+    SetLocalCopy,
+    SetVolumeClass,
+)
 from vastskyd.model.api.requests.shares import (
     AddShareUser,
     CreateShare,
@@ -129,6 +136,11 @@ from vastskyd.model.api.requests.volumes import (
 __all__ = [
     "LONG_POLL_MAX_S",
     "PAGE_MAX",
+    "PlanRebalance",
+    "Rebalance",
+    "SetDiskClass",
+    "SetLocalCopy",
+    "SetVolumeClass",
     "AddBackupTarget",
     "AddShareUser",
     "AddStoreKey",

@@ -204,6 +204,10 @@ class VolumeView(Record):
         "clone_obstacle": 2,
         "labels": 2,
         "for_guest": 2,
+        "disk_class": 2,
+        "outside_class": 2,
+        "local_copy": 2,
+        "local_copy_note": 2,
         "cache": 2,
         "cache_note": 2,
         "shared": 2,
@@ -290,6 +294,14 @@ class VolumeView(Record):
     """The volume's labels, each `KEY` or `KEY=VALUE`, sorted by key."""
     for_guest: bool = False
     """Whether the volume is the disk of a virtual machine, whose contents its head ignores."""
+    disk_class: str = ""
+    """The class of the disks that should store the volume; empty for any disk."""
+    outside_class: bool = False
+    """Whether some legs are on disks of another class."""
+    local_copy: bool = False
+    """Whether the volume should have a copy on its head."""
+    local_copy_note: str = ""
+    """Why its head has no complete copy although it should; otherwise empty."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The requested cache mode."""
     cache_note: str = ""
