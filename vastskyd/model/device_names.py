@@ -23,6 +23,7 @@ _CHANGE = re.compile(r"VASTSKY-CHANGE-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
 _POOL = re.compile(r"VASTSKY-(?:POOL|MAP|SPACE)-([0-9a-f]{24})-(\d{1,10})")
 _SNAPSHOT = re.compile(r"VASTSKY-SNAPSHOT-([0-9a-f]{24})-(\d{1,8})-(\d{1,10})")
 _SOURCE = re.compile(r"VASTSKY-SOURCE-([0-9a-f]{24})-(\d{1,8})-(\d{1,10})")
+_CIPHER = re.compile(r"VASTSKY-CIPHER-([0-9a-f]{24})(?:-(\d{1,8}))?-(\d{1,10})")
 _CLONE = re.compile(r"VASTSKY-CLONE-([0-9a-f]{24})-([0-9a-f]{16})-(\d{1,10})")
 _VOLUME = re.compile(r"VASTSKY-VOLUME-([0-9a-f]{24})-(\d{1,10})")
 
@@ -150,6 +151,33 @@ class SnapshotDeviceName(msgspec.Struct, frozen=True):
             return None
         volume, device, epoch = match.groups()
         return SnapshotDeviceName(VolumeId(volume), int(device), int(epoch))
+
+
+class CipherName(msgspec.Struct, frozen=True):
+    """The hidden device below the dm-crypt device of a volume, or of its snapshot with the thin
+    device id `device`."""
+
+    volume: VolumeId
+    device: int | None
+    epoch: int
+
+    def dm_name(self) -> str:
+        return f"vastsky-cipher-{self._owner()}"
+
+    def dm_uuid(self) -> str:
+        return f"VASTSKY-CIPHER-{self._owner()}-{self.epoch}"
+
+    def _owner(self) -> str:
+        return self.volume if self.device is None else f"{self.volume}-{self.device}"
+
+    @staticmethod
+    @lru_cache(_CACHE_SIZE)
+    def parse(dm_uuid: str) -> "CipherName | None":
+        match = _CIPHER.fullmatch(dm_uuid)
+        if match is None:
+            return None
+        volume, device, epoch = match.groups()
+        return CipherName(VolumeId(volume), None if device is None else int(device), int(epoch))
 
 
 class SourceName(msgspec.Struct, frozen=True):

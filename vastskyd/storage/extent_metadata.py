@@ -7,6 +7,7 @@ import msgspec
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import (
+    ENCRYPTION_FEATURE,
     MIRROR_FEATURE,
     PARITY_FEATURE,
     POOL_FEATURE,
@@ -52,6 +53,9 @@ def with_extents(description: DiskDescription, extents: Iterable[ExtentRecord]) 
     ordered = tuple(sorted(extents, key=lambda record: record.offset_bytes))
     features = set(description.required_features) - {MIRROR_FEATURE, PARITY_FEATURE, POOL_FEATURE}
     features.discard(UNZEROED_POOL_FEATURE)
+    features.discard(ENCRYPTION_FEATURE)
+    if any(record.key_id for record in ordered):
+        features.add(ENCRYPTION_FEATURE)
     if any(record.pool and record.pool.unzeroed for record in ordered):
         features.add(UNZEROED_POOL_FEATURE)
     if any(record.layout is Layout.MIRROR for record in ordered):

@@ -135,6 +135,8 @@ class BackedUpVolume(SparseRecord):
     copies: int = 0
     layout: str = ""
     thin: bool = False
+    key_id: str = ""
+    """Set if the backup holds the ciphertext of an encrypted volume, after its LUKS header."""
 
 
 class UnreadableVolume(Record):

@@ -11,6 +11,7 @@ from typing import ClassVar, Final
 import msgspec
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource
+from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
@@ -119,6 +120,7 @@ class Cluster(SparseRecord):
         "transport": 1,
         "managers": 1,
         "new_managers": 1,
+        "key_id": 2,
         "cache": 2,
     }
 
@@ -137,6 +139,8 @@ class Cluster(SparseRecord):
     """The requested managers, while they differ from the current ones."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The cache mode of new volumes."""
+    key_id: str = ""
+    """The key of new encrypted volumes (keys.py); empty if there is none."""
 
 
 class Node(SparseRecord):
@@ -499,6 +503,8 @@ class Volume(SparseRecord):
         "backups": 2,
         "backup_source": 2,
         "restoring": 2,
+        "key_id": 2,
+        "unformatted": 2,
         "store": 2,
         "journals": 2,
         "last_journal": 2,
@@ -548,6 +554,11 @@ class Volume(SparseRecord):
     backup_source: BackupSource | None = None
     restoring: bool = False
     """A restore has created the volume and has not completed."""
+    key_id: str = ""
+    """The key that unlocks an encrypted volume; else empty. All sizes in records and states include
+    its LUKS header."""
+    unformatted: bool = False
+    """The volume is encrypted, and no head has reported that it has written the header."""
     store: StoreSettings | None = None
     """Set for the index volume of an object store."""
     journals: tuple[Segment, ...] = ()
@@ -561,6 +572,15 @@ class Volume(SparseRecord):
     """The requested mode."""
     cached: bool = False
     """Its legs may hold unflushed writes, or may have lost some (manager/rules/caches.py)."""
+
+    @property
+    def header_bytes(self) -> int:
+        return header_bytes(self.key_id)
+
+    @property
+    def usable_bytes(self) -> int:
+        """The size that users see."""
+        return self.size_bytes - self.header_bytes
 
     def all_segments(self) -> tuple[Segment, ...]:
         """Returns the data segments, including new ones."""

@@ -98,6 +98,9 @@ An older release would mistake the pool's data area for the volume.
 UNZEROED_POOL_FEATURE = "unzeroed-pool"
 """Required by disks with the record of an unzeroed pool, from which older releases drop fields."""
 
+ENCRYPTION_FEATURE = "encryption"
+"""Required by disks with an extent of an encrypted volume, whose key id older releases drop."""
+
 PARITY_FEATURE = "parity"
 """Required by disks with an extent of a volume that has parity, including its journals."""
 

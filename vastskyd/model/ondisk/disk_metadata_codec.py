@@ -13,6 +13,7 @@ from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.ondisk.disk_metadata import (
+    ENCRYPTION_FEATURE,
     MIRROR_FEATURE,
     PARITY_FEATURE,
     POOL_FEATURE,
@@ -29,7 +30,9 @@ FORMAT_VERSION = 1
 # The same body, but readers must support the required features. Release 0.2.0 reads only format 1,
 # so it does not use such a disk either.
 FORMAT_WITH_FEATURES = 2
-KNOWN_FEATURES = frozenset({MIRROR_FEATURE, PARITY_FEATURE, POOL_FEATURE, UNZEROED_POOL_FEATURE})
+KNOWN_FEATURES = frozenset(
+    {ENCRYPTION_FEATURE, MIRROR_FEATURE, PARITY_FEATURE, POOL_FEATURE, UNZEROED_POOL_FEATURE}
+)
 
 # A slot is written in whole blocks, as direct I/O requires.
 BLOCK_BYTES = 4096

@@ -18,7 +18,9 @@ from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord
+from vastskyd.model.protocol.peer_requests import ApplyDesiredState
 from vastskyd.model.record import Record
+from vastskyd.model.state.desired_state import VolumeSpec
 
 OLDEST: Final = 0
 """The level of release 0.2.0, whose hello contains no level."""
@@ -65,6 +67,7 @@ _ALL_KNOWN_FROM: Final = max(
 )
 _PARITY_FROM: Final = ADDED_LAYOUTS[Layout.RAID5]
 _UNZEROED_FROM: Final = Pool.ADDED["unzeroed"]
+_CRYPT_FROM: Final = VolumeSpec.ADDED["crypt"]
 _PLAIN: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
@@ -79,9 +82,20 @@ def adapt_request(request: Record, level: int | None) -> Any:
     for value in msgspec.structs.astuple(request):
         if level is not None and isinstance(value, Layout) and not _knows_layout(value, level):
             raise _unknown(value)
+    if isinstance(request, ApplyDesiredState) and level is not None and level < _CRYPT_FROM:
+        request = _without_encrypted_devices(request)
     if level is not None and any(since > level for since in request.ADDED.values()):
         return _adapt_record(request, level)  # all releases reject unknown fields in user requests
     return adapt(request, level)
+
+
+def _without_encrypted_devices(request: ApplyDesiredState) -> ApplyDesiredState:
+    """Keeps a head that was downgraded from exposing encrypted volumes as plain ones."""
+    replace, head = msgspec.structs.replace, request.desired.head
+    if not any(volume.crypt for volume in head.volumes):
+        return request
+    volumes = tuple(replace(v, exposed=False) if v.crypt else v for v in head.volumes)
+    return replace(request, desired=replace(request.desired, head=replace(head, volumes=volumes)))
 
 
 def _unknown(name: str) -> ConflictError:
@@ -108,6 +122,8 @@ def adapt(value: Any, level: int | None) -> Any:
             value = _without_parity(value)
         if level is not None and level < _UNZEROED_FROM:
             _refuse_unzeroed_pool(value)
+        if level is not None and level < _CRYPT_FROM:
+            _refuse_encrypted_extent(value)
         is_plain = level and isinstance(value, VolumeView | ExtentRecord)
         return value if is_plain else _adapt_record(value, level)
     if isinstance(value, Layout) and level is not None and not _knows_layout(value, level):
@@ -148,6 +164,13 @@ def _refuse_unzeroed_pool(record: Record) -> None:
     without its new fields."""
     if isinstance(record, ExtentRecord) and record.pool is not None and record.pool.unzeroed:
         raise _unknown("unzeroed pools")
+
+
+def _refuse_encrypted_extent(record: Record) -> None:
+    """Raises ConflictError for disk metadata from which an older manager would rebuild an encrypted
+    volume as a plain one."""
+    if isinstance(record, ExtentRecord) and record.key_id:
+        raise _unknown("encrypted volumes")
 
 
 def _is_understood(value: Any, level: int) -> bool:

@@ -55,6 +55,8 @@ class RecoveryMetadata(SparseRecord):
         "pool": 1,
         "sector_bytes": 1,
         "settings": 2,
+        "key_id": 2,
+        "unformatted": 2,
         "parity": 2,
         "segment_copies": 2,
         "volume_layout": 2,
@@ -90,6 +92,9 @@ class RecoveryMetadata(SparseRecord):
     """The volume's logical sector size; 0 if unknown."""
     settings: VolumeSettings | None = None
     """Set only for segment 0, and dropped by older releases. It contains secrets."""
+    key_id: str = ""
+    """The key of an encrypted volume."""
+    unformatted: bool = False
     parity: Parity | None = None
     segment_copies: int = 0
     """The segment's own number of copies; 0 if it uses the volume's."""
@@ -364,10 +369,25 @@ class PoolSpec(SparseRecord):
     block_bytes: int = POOL_BLOCK_BYTES
 
 
+class CryptSpec(SparseRecord):
+    """How a head unlocks an encrypted volume."""
+
+    key_id: str
+    format: bool = False
+    """Write a LUKS header with `sector_bytes`, unless the volume has one."""
+    sector_bytes: int = 0
+
+
 class VolumeSpec(SparseRecord):
     """The desired state of a volume on the head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"serving": 1, "pool": 1, "objects": 2, "journals": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "serving": 1,
+        "pool": 1,
+        "crypt": 2,
+        "objects": 2,
+        "journals": 2,
+    }
 
     id: VolumeId
     name: str
@@ -383,6 +403,8 @@ class VolumeSpec(SparseRecord):
     """If false, assemble its segments but create no device for the volume."""
     serving: Serving | None = None
     pool: PoolSpec | None = None
+    crypt: CryptSpec | None = None
+    """If set, the sizes in this spec and in the head's report include the LUKS header."""
     objects: ObjectService | None = None
     journals: tuple[SegmentSpec, ...] = ()
     """The journals of its parity arrays. They are not mapped into the volume."""

@@ -335,6 +335,7 @@ class NodeReportedState(SparseRecord):
         "thin_clones": 2,
         "unzeroed_pools": 2,
         "mounts": 2,
+        "key_ids": 2,
         "backups": 2,
         "knows_backups": 2,
         "write_back": 2,
@@ -369,6 +370,8 @@ class NodeReportedState(SparseRecord):
     """Whether the node supports `Pool.unzeroed`, in all roles."""
     mounts: bool = False
     """Whether the node's release supports volumes that are served as mounts."""
+    key_ids: tuple[str, ...] | None = None
+    """The keys that the node has; None if its release does not support encrypted volumes."""
     can_manage: bool | None = None
     """Whether the node can become one of several managers; None if its release supports only one.
     """

@@ -53,6 +53,7 @@ from vastskyd.model.api.requests.cluster import (
     ShowStatus,
     Token,
 )
+from vastskyd.model.api.requests.keys import LoadKey, SetKey
 from vastskyd.model.api.requests.local import (
     InitCluster,
     JoinCluster,
@@ -170,6 +171,7 @@ __all__ = [
     "ListShares",
     "ListStores",
     "ListVolumes",
+    "LoadKey",
     "LocateObject",
     "MaintainNode",
     "NewShare",
@@ -198,6 +200,7 @@ __all__ = [
     "SetClusterTransport",
     "SetCopies",
     "SetCopiesApart",
+    "SetKey",
     "SetLayout",
     "SetManagers",
     "SetShare",

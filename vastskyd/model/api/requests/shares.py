@@ -49,6 +49,8 @@ class CreateShare(NewShare):
     """The protocol that heads use to reach remote legs. Omit it for the cluster's default."""
     thin: bool = False
     """Use thin provisioning: allocate part of the size now, and more as data is written."""
+    encrypt: bool = False
+    """Encrypt the volume at rest with the cluster's key. This cannot be changed later."""
     legs: int = 0
     """With parity: the number of legs, each on a different host; 0 uses all hosts."""
     auto_legs: bool = False

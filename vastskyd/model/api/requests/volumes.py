@@ -85,6 +85,7 @@ class CreateVolume(ChangeRequest):
     ADDED: ClassVar[Mapping[str, int]] = {
         "transport": 1,
         "thin": 1,
+        "encrypt": 2,
         "legs": 2,
         "auto_legs": 2,
         "cache": 2,
@@ -107,6 +108,8 @@ class CreateVolume(ChangeRequest):
     it for the cluster's default."""
     thin: bool = False
     """Use thin provisioning: allocate part of the size now, and more as data is written."""
+    encrypt: bool = False
+    """Encrypt the volume at rest with the cluster's key. This cannot be changed later."""
     legs: int = 0
     """With parity: the number of legs, each on a different host. API: 0 uses all hosts."""
     auto_legs: bool = False

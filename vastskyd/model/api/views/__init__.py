@@ -21,7 +21,7 @@ from vastskyd.model.api.views.cluster import (
     SubjectType,
     VolumeHealths,
 )
-from vastskyd.model.api.views.local import Initialised, LocalView, LocalVolume
+from vastskyd.model.api.views.local import Initialised, LoadedKey, LocalView, LocalVolume, NewKey
 from vastskyd.model.api.views.nodes import (
     DiskList,
     DiskVerdict,
@@ -86,8 +86,10 @@ __all__ = [
     "JobList",
     "LegView",
     "ListedSnapshot",
+    "LoadedKey",
     "LocalView",
     "LocalVolume",
+    "NewKey",
     "NfsAccess",
     "NodeList",
     "NodeStates",

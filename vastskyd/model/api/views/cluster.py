@@ -116,6 +116,7 @@ class ClusterStatus(Record):
         "free_unreachable_bytes": 2,
         "free_unschedulable_bytes": 2,
         "node_states": 2,
+        "key_id": 2,
         "disk_states": 2,
         "volume_healths": 2,
         "volume_bytes": 2,
@@ -189,6 +190,8 @@ class ClusterStatus(Record):
     are not counted; none if there are no others, or if the manager runs an older release."""
     default_cache: CacheMode = CacheMode.WRITE_THROUGH
     """The cache mode of new volumes."""
+    key_id: str = ""
+    """The id of the key of new encrypted volumes; empty if the cluster has none."""
 
 
 class JobList(Record):

@@ -71,3 +71,21 @@ class Initialised(Record):
     """The addresses at which other hosts reach this one, one for each data network."""
     problems: tuple[str, ...] = ()
     """What this host lacks for its roles and how to get it, as sentences."""
+
+
+class NewKey(Record):
+    """A new key for encrypted volumes."""
+
+    key: str
+    """The secret key."""
+    key_id: str
+    """Its id, which is public."""
+
+
+class LoadedKey(Record):
+    """A key that this head has stored."""
+
+    key_id: str
+    """The key's id."""
+    node: NodeId
+    """This host's name in the cluster."""

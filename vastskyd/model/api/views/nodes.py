@@ -27,6 +27,7 @@ class NodeView(Record):
         "used_bytes": 2,
         "free_bytes": 2,
         "allowed_units": 2,
+        "key_ids": 2,
     }
 
     id: NodeId
@@ -67,6 +68,8 @@ class NodeView(Record):
     maintenance."""
     allowed_units: tuple[str, ...] = ()
     """The systemd units that the node may run for a volume, as it last reported `serve.units`."""
+    key_ids: tuple[str, ...] = ()
+    """The ids of the keys for encrypted volumes that the node has, as it last reported them."""
 
 
 class SmartView(Record):

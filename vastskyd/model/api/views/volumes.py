@@ -84,7 +84,7 @@ class ChangeList(Record):
 class VolumeCopy(Record):
     """The header of a stream of `vastskyctl volume export`, which identifies its source."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"sector_bytes": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"sector_bytes": 2, "decrypted": 2}
 
     volume: str
     """The name of the volume that was exported."""
@@ -102,6 +102,8 @@ class VolumeCopy(Record):
     """The `content` of that snapshot."""
     sector_bytes: int = 0
     """The volume's logical sector size; 0 if unknown, as in streams of release 0.3.0."""
+    decrypted: bool = False
+    """Whether the volume is encrypted. The stream is not."""
 
 
 class SnapshotView(Record):
@@ -191,6 +193,7 @@ class VolumeView(Record):
         "tolerated_failures": 2,
         "clone_pending": 2,
         "clone_obstacle": 2,
+        "key_id": 2,
         "cache": 2,
         "cache_note": 2,
     }
@@ -271,6 +274,8 @@ class VolumeView(Record):
     later writes to its source."""
     clone_obstacle: str = ""
     """The fault of the source that keeps a pending clone from getting its snapshot, if any."""
+    key_id: str = ""
+    """The id of the key that unlocks the volume; empty unless it is encrypted at rest."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The requested cache mode."""
     cache_note: str = ""
