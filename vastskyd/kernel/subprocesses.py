@@ -1,7 +1,7 @@
 """Runs external commands with a timeout.
 
-Each command has a fixed environment, no standard input and its own process group. The error of a
-failed command contains its command line, ready to be pasted into a shell.
+Each command has a fixed environment and its own process group. The error of a failed command
+contains its command line, ready to be pasted into a shell.
 """
 
 import asyncio
@@ -9,7 +9,7 @@ import contextlib
 import os
 import shlex
 import signal
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
@@ -41,22 +41,45 @@ class Outcome(msgspec.Struct, frozen=True):
         return DeviceError(f"`{shlex.join(self.argv)}` failed with status {self.status}: {message}")
 
 
-async def run(argv: Sequence[str], timeout_s: float, *, ok: Sequence[int] = (0,)) -> Outcome:
+@contextlib.contextmanager
+def memory_file(content: bytes) -> Iterator[int]:
+    """Yields the descriptor of a file that exists only in memory."""
+    with open(os.memfd_create("vastsky"), "wb") as file:
+        file.write(content)
+        file.flush()
+        yield file.fileno()
+
+
+async def run(
+    argv: Sequence[str],
+    timeout_s: float,
+    *,
+    ok: Sequence[int] = (0,),
+    text: str | None = None,
+    keep: Sequence[int] = (),
+) -> Outcome:
     """Runs a command and returns its result. Raises DeviceError if the command cannot be started,
-    ends with a status not in `ok`, or runs longer than `timeout_s` and is therefore killed."""
+    ends with a status not in `ok`, or runs longer than `timeout_s` and is therefore killed.
+
+    `text` is its standard input, and it inherits the descriptors in `keep`.
+    """
     line = shlex.join(argv)
     try:
         process = await asyncio.create_subprocess_exec(
             *argv,
-            stdin=asyncio.subprocess.DEVNULL,
+            stdin=asyncio.subprocess.DEVNULL if text is None else asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
             env=ENVIRONMENT,
             cwd="/",
             start_new_session=True,
+            pass_fds=keep,
         )
     except OSError as error:
         raise DeviceError(f"`{line}` cannot be started: {error.strerror}") from error
+    if text is not None and process.stdin is not None:
+        process.stdin.write(text.encode())
+        process.stdin.close()
     try:
         async with process_timeout(timeout_s, lambda: process.pid):
             output, errors = await asyncio.gather(_read(process.stdout), _read(process.stderr))

@@ -135,6 +135,12 @@ class NodeAgent:
         self.reported_problems = None
         self._report_due.set()
 
+    async def store_key(self, key: str) -> None:
+        """Stores the key, and lets the volumes that wait for it continue."""
+        await self._kernel.crypt.store_key(key)
+        self.wake("head")
+        self._report_due.set()
+
     async def route(self, peer: NodeId, request: Record) -> Record:
         match request:
             case peer_requests.ApplyDesiredState() if peer in self._managers.hosts:
@@ -279,6 +285,7 @@ class NodeAgent:
         parts["knows_backups"] = parts["write_back"] = True
         parts["pools"] = parts["thin_clones"] = parts["mounts"] = True
         parts["unzeroed_pools"] = True
+        parts["key_ids"] = self._kernel.crypt.key_ids()
         parts["can_manage"] = self._can_manage()
         return self._revision_reported(), parts, self._watchdog.problems()
 

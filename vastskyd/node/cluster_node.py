@@ -13,6 +13,7 @@ from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity, ManagerHost
+from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, DeniedError, NotFoundError, UnreachableError
@@ -41,6 +42,9 @@ if TYPE_CHECKING:
 
 _Changed = Callable[[NodeId, bool], None]
 _Around = Callable[[Handler, _Changed], tuple[Handler, _Changed]]
+
+_KEY_REPORT_S = 15.0
+_KEY_POLL_S = 0.1
 
 _StorageRequest = peer_requests.EndPaths | peer_requests.FlushPaths | peer_requests.DescribeDisk
 
@@ -271,6 +275,27 @@ class ClusterNode:
         if self._head is None:
             raise ConflictError(f"{self.identity.node} does not have the head role")
         return await self._head.list_changes(view, request)
+
+    async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
+        """Stores a key of the cluster on this head. Waits until the manager knows that, as a
+        script's next command expects."""
+        node, key_id = self.identity.node, id_of_key(request.key)
+        if self._head is None:
+            raise ConflictError(
+                f"{node} does not have the head role", hint="only heads need the key: load it there"
+            )
+        await self.forward(requests.SetKey(key_id=key_id))
+        await self._agent.store_key(request.key)
+        deadline_s = self._clock.monotonic_s() + _KEY_REPORT_S
+        while self._clock.monotonic_s() < deadline_s:
+            shown = await self.forward(requests.ListNodes(node=node))
+            if isinstance(shown, views.NodeList) and key_id in shown.nodes[0].key_ids:
+                return views.LoadedKey(key_id=key_id, node=node)
+            await self._clock.sleep(_KEY_POLL_S)
+        raise UnreachableError(
+            f"{node} has stored the key, but has not reported it to the manager yet",
+            hint="see `vastskyctl status --local`",
+        )
 
     @property
     def connected(self) -> bool:

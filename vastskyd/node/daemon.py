@@ -16,6 +16,7 @@ from vastskyd.kernel.backup_units import BackupUnits
 from vastskyd.kernel.block_counters import LinuxBlockStatistics
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.clock import SystemClock
+from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.manager.certificates import Certifier
 from vastskyd.manager.cluster_ca import CaFiles
 from vastskyd.manager.state.cluster_state import NO_CLUSTER
@@ -51,6 +52,7 @@ from vastskyd.node.own_certificate import CertificateFiles
 from vastskyd.node.preflight import Preflight, missing_for
 from vastskyd.node.shutdown_notice import give_notice, is_shutting_down
 from vastskyd.node.transports import end_kernel_targets, make_target
+from vastskyd.peers import private_files
 from vastskyd.peers.ca import finish_save, parse_certificate, shown_by
 from vastskyd.peers.hello import Identity as PeerIdentity
 from vastskyd.peers.hub import HubOptions, PeerHub
@@ -217,7 +219,8 @@ class Host:
         config = self._config
         finish_save(bootstrap.tls_directory(config))
         tls = bootstrap.tls_in_use(config, self._credentials)
-        kernel = HostKernel(self._calls, tls, identity.node)
+        keys = KeyFiles(config.state_path / "keys", private_files.write)
+        kernel = HostKernel(self._calls, tls, identity.node, keys)
         self._hub = hub = self._make_hub(identity, kernel.boot_id(), tls)
         storage = ManagerStorage(identity, config, self._clock, _run)
         ports = Ports(
@@ -249,6 +252,7 @@ class Host:
                 group.create_task(storage.run(self._certificates_changed), name="etcd")
                 group.create_task(self._member.run(certificates.around), name="member")
                 group.create_task(self._preflight.run(), name="preflight")
+                group.create_task(keys.decrypt_all(), name="keys")
                 await hub.start()
                 for manager in self._member.managers.hosts.values():
                     if manager.node != identity.node:
@@ -504,6 +508,11 @@ class Host:
         if self._member is None:
             raise ConflictError("this host belongs to no cluster", hint=NO_CLUSTER)
         return await self._member.list_changes(request)
+
+    async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
+        if self._member is None:
+            raise ConflictError("this host belongs to no cluster", hint=NO_CLUSTER)
+        return await self._member.load_key(request)
 
     def local(self) -> views.LocalView:
         identity = self._identity

@@ -4,8 +4,10 @@ from pathlib import Path
 
 from vastskyd.kernel.block_counters import LinuxBlockStatistics
 from vastskyd.kernel.call_client import Calls
+from vastskyd.kernel.devicemapper.crypt import LinuxCrypt
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.thin_pools import LinuxThinPools
+from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.kernel.md.arrays import LinuxMd
 from vastskyd.model.ids import NodeId
 from vastskyd.node.kernel_events import KernelEvents
@@ -21,11 +23,14 @@ _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 class HostKernel:
     """`tls_dir` contains ca-cert.pem, client-cert.pem and client-key.pem. `node` is this host's
-    name, which only a head needs, to connect."""
+    name, which only a head needs, to connect. Only a head needs `keys` too."""
 
-    def __init__(self, calls: Calls, tls_dir: Path, node: NodeId = _NOBODY) -> None:
+    def __init__(
+        self, calls: Calls, tls_dir: Path, node: NodeId = _NOBODY, keys: KeyFiles | None = None
+    ) -> None:
         self._dm = LinuxDeviceMapper(calls)
         self._pools = LinuxThinPools(self._dm)
+        self._crypt = LinuxCrypt(self._dm, keys)
         self._md = LinuxMd(calls)
         self._initiator = HostInitiator(calls, tls_dir, node)
         self._volume_target = ServedVolumes(IscsiVolumes(calls), Systemd())
@@ -39,6 +44,10 @@ class HostKernel:
     @property
     def pools(self) -> LinuxThinPools:
         return self._pools
+
+    @property
+    def crypt(self) -> LinuxCrypt:
+        return self._crypt
 
     @property
     def md(self) -> LinuxMd:

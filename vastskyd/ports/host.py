@@ -3,6 +3,7 @@
 from typing import Protocol
 
 from vastskyd.ports.block_counters import BlockStatistics
+from vastskyd.ports.crypt import Crypt
 from vastskyd.ports.devicemapper import DeviceMapper
 from vastskyd.ports.md import Md
 from vastskyd.ports.thin_pools import ThinPools
@@ -18,6 +19,9 @@ class Kernel(Protocol):
 
     @property
     def pools(self) -> ThinPools: ...
+
+    @property
+    def crypt(self) -> Crypt: ...
 
     @property
     def md(self) -> Md: ...

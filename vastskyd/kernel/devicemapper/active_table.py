@@ -6,6 +6,7 @@ A table is replaced by a single ioctl, which suspends and resumes the device wit
 
 import errno
 
+from vastskyd.kernel import sysfs
 from vastskyd.kernel.devicemapper import ioctl, tables
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag, Target, UdevFlag
 from vastskyd.kernel.devicemapper.name_conflicts import taken
@@ -55,8 +56,18 @@ def read_own(name: str, uuid: str) -> tuple[Target, ...]:
     return _checked(_table(name), name, uuid).targets
 
 
+def below_crypt(name: str) -> str:
+    """Returns the name of the device below a dm-crypt device, and any other device's own name."""
+    table = read(name)
+    if len(table) != 1 or table[0].kind != "crypt":
+        return name
+    below = sysfs.number_name(table[0].parameters.split()[3])
+    return sysfs.attribute(sysfs.BLOCK / below / "dm" / "name") or name
+
+
 def _table(name: str) -> ioctl.Answer:
-    return ioctl.call(Command.TABLE_STATUS, name, flags=Flag.STATUS_TABLE | Flag.NOFLUSH)
+    flags = Flag.STATUS_TABLE | Flag.NOFLUSH | Flag.SECURE_DATA
+    return ioctl.call(Command.TABLE_STATUS, name, flags=flags)
 
 
 def _checked(answer: ioctl.Answer, name: str, uuid: str) -> ioctl.Answer:

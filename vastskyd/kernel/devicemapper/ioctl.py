@@ -53,6 +53,7 @@ class Flag(IntFlag):
     BUFFER_FULL = 1 << 8
     SKIP_LOCKFS = 1 << 10
     NOFLUSH = 1 << 11
+    SECURE_DATA = 1 << 15  # the kernel wipes its copy of the message
 
 
 class UdevFlag(IntFlag):

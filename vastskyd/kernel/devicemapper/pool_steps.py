@@ -106,7 +106,7 @@ def send(name: PoolName, message: str, done_already: int = 0) -> bool:
 
 def is_origin(step: PoolStep, volume: str) -> bool:
     """Returns whether the step creates a snapshot of the thin device that is the volume."""
-    table = active_table.read(volume)
+    table = active_table.read(active_table.below_crypt(volume))
     if table and table[0].kind == "linear":
         raise DeviceError(f"{volume} does not use its pool, so it cannot have a snapshot")
     found = pool_tables.thin_device(table)
@@ -125,7 +125,8 @@ def _snapshot_volume(name: PoolName, step: PoolStep, volume: str) -> float | Non
     """Creates the snapshot while the volume is suspended, as the kernel requires.
 
     A commit comes first: if it blocks on a leg, the volume must not be suspended as well. The
-    suspend freezes a file system (lockfs) unless freeze.py has, and waits for all writes.
+    suspend freezes a file system (lockfs) unless freeze.py has, and waits for all writes. Of an
+    encrypted volume only the dm-crypt device is suspended, which is the thin device's only writer.
     """
     last = check_space(name, volume).step
     waiting = f"the thin metadata of {name.dm_name()}"

@@ -402,7 +402,7 @@ def _usage(name: PoolName, volume: str) -> PoolUsage | None:
     pool = pool_steps.state(name)
     if pool.condition is PoolCondition.DAMAGED:
         return None
-    answer = ioctl.call(Command.TABLE_STATUS, volume, flags=Flag.NOFLUSH)
+    answer = ioctl.call(Command.TABLE_STATUS, active_table.below_crypt(volume), flags=Flag.NOFLUSH)
     mapped_bytes = pool_tables.read_mapped_bytes(answer.targets)
     if mapped_bytes is None:
         return None

@@ -6,6 +6,7 @@ are also values in grains, so their I/O takes the same path and time.
 
 import asyncio
 import random
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -231,6 +232,7 @@ class KernelState:
         self.networks: tuple[str, ...] = ()
         self.blocks: dict[str, Block] = {}
         self.links: dict[str, str] = {}
+        self.locks: defaultdict[Block, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.pulled: list[Block] = []
         self.changes = 0
         self.disk_changes = 0

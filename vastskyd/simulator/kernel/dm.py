@@ -24,6 +24,7 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
     up_to,
 )
+from vastskyd.simulator.kernel.cipher import decrypted, encrypted
 from vastskyd.simulator.kernel.mirror import FakeMirror, HeldError
 from vastskyd.simulator.kernel.nbd import NbdBlock
 from vastskyd.simulator.kernel.pool import FakePool, ThinTable
@@ -38,6 +39,14 @@ class LinearTable:
     """A concatenation of devices, each with its first grain and its number of grains."""
 
     ranges: tuple[tuple[Block, int, int], ...]
+
+
+@dataclass(frozen=True)
+class CipherTable(LinearTable):
+    """The table of dm-crypt, which encrypts with the volume `key`."""
+
+    key: int
+    discards: bool
 
 
 @dataclass
@@ -107,6 +116,12 @@ class DmBlock(Block):
         if isinstance(self.table, FakeMirror | FakePool | ThinTable):
             return self.table.blocks()
         return self.table.paths if isinstance(self.table, MultipathTable) else ()
+
+    @property
+    def base(self) -> "DmBlock":
+        """The device below dm-crypt, or else this one."""
+        below = self.below()[0] if isinstance(self.table, CipherTable) else self
+        return below if isinstance(below, DmBlock) else self
 
     def shown(self) -> DmDevice:
         """Returns the device's description, which is cached because it is read constantly."""
@@ -244,6 +259,9 @@ class DmBlock(Block):
             raise HeldError
         self._on_paths += 1
         try:
+            if isinstance(table, CipherTable):
+                stored = await self._linear(table, encrypted(table.key, bio))
+                return decrypted(table.key, stored) if bio.op is Op.READ else stored
             if isinstance(table, LinearTable):
                 return await self._linear(table, bio)
             if isinstance(table, FakePool):

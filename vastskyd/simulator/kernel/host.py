@@ -14,8 +14,10 @@ from vastskyd.model.ids import NodeId
 from vastskyd.simulator.backup_targets import FakeRun
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, KernelState, Op, PowerLostError
+from vastskyd.simulator.kernel.cipher import UNWRITTEN
 from vastskyd.simulator.kernel.contents import Contents
 from vastskyd.simulator.kernel.copies import FakeCopyDm
+from vastskyd.simulator.kernel.crypt import FakeCrypt
 from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
 from vastskyd.simulator.kernel.dm import DmBlock
 from vastskyd.simulator.kernel.export_server import Network, ServerProcess
@@ -56,6 +58,7 @@ class FakeHost:
         self.servers: dict[NodeId, ServerProcess] = {}
         self.servers_ended: dict[NodeId, None] = {}
         self.backup_runs: dict[str, FakeRun] = {}
+        self.key_ids: set[str] = set()
         self._rng = rng
         self._contents = contents
         self._pids = 1000
@@ -166,10 +169,11 @@ class FakeHost:
         await self.user_io(self._volume(volume), Bio(Op.FLUSH, 0))
 
     async def read(self, volume: str, grain: int) -> int:
+        """Returns 0 for a grain that was never written, even if the volume is encrypted."""
         value = await self.user_io(self._volume(volume), Bio(Op.READ, grain))
         if not isinstance(value, int):
             raise TypeError(f"grain {grain} reads as {value!r}")
-        return value
+        return 0 if value == UNWRITTEN else value
 
     async def user_io(self, block: Block, bio: Bio) -> object:
         """Performs one read or write of a program, on any device."""
@@ -248,6 +252,7 @@ class FakeKernel:
         self.exports = FakeExports(host, door)
         self._dm = FakeCopyDm(host.kernel, door)
         self.pools = FakeThinPools(host.kernel, door)
+        self.crypt = FakeCrypt(host.kernel, door, host.key_ids)
         self._md = FakeParityMd(host.kernel, door)
         self._initiator = FakeNbd(host, door)
         self.statistics = FakeBlockStatistics(host.kernel, door)

@@ -156,7 +156,7 @@ class FakeThinPools(FakeDm):
 
     async def usage(self, name: PoolName, volume: str) -> PoolUsage | None:
         async with self._door.step("pools.usage"):
-            pool, table = self._pool(name), self._present(volume).table
+            pool, table = self._pool(name), self._present(volume).base.table
             if pool.mode not in _CONDITIONS or not isinstance(table, ThinTable):
                 return None
             mapped = pool.metadata.devices[table.number].mapped()
@@ -310,7 +310,7 @@ class FakeThinPools(FakeDm):
     async def _snapshot(self, name: PoolName, step: PoolStep, device: DmBlock | None) -> None:
         """Creates a snapshot of a thin device. Only the volume may be written to meanwhile."""
         change = partial(PoolMetadata.create_snap, number=step.number, origin=step.device)
-        table: Table | None = None if device is None else device.table
+        table: Table | None = None if device is None else device.base.table
         if isinstance(table, LinearTable):
             raise DeviceError(f"{name.dm_name()}: the volume does not use its pool")
         is_origin = isinstance(table, ThinTable) and table.number == step.device

@@ -99,6 +99,15 @@ class LiveCluster(DaemonCluster):
         assert isinstance(answer, answer_type)
         return answer
 
+    async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
+        loads = [
+            self.world.daemons[head].door.spawn(self.members[head].load_key(request))
+            for head in self.heads
+            if head in self.world.daemons and head != self.local_host
+        ]
+        await asyncio.gather(*loads, return_exceptions=True)
+        return await self.in_daemon(lambda member: member.load_key(request))
+
     async def run_job(self, request: Record) -> None:
         """Waits for the job that the request starts. Raises FailedError if it fails."""
         job = (await self.ask(request, requests.JobStarted)).job

@@ -124,6 +124,11 @@ class SimulatedHost:
     async def list_changes(self, request: requests.ListChanges) -> views.ChangeList:
         raise ConflictError("simulated volumes have no changes to list", hint=_REAL_CLUSTER)
 
+    async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
+        """Loads the key on all running heads, since commands run on only one of them."""
+        loaded: views.LoadedKey = await self.apply(lambda cluster: cluster.load_key(request))
+        return loaded
+
     def local(self) -> views.LocalView:
         return self._view
 
