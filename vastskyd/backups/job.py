@@ -22,6 +22,7 @@ from vastskyd.backups.target import Target
 from vastskyd.backups.values import Backup, Retention, Source, VolumeInfo
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.cluster.backups import BackedUpVolume, Operation, Work
+from vastskyd.model.cluster.keys import is_key_id
 from vastskyd.model.device_names import SnapshotDeviceName, VolumeDeviceName
 from vastskyd.model.errors import (
     TEXT_LENGTH_MAX,
@@ -301,12 +302,13 @@ def _volume(work: Work) -> BackedUpVolume:
 
 def _info(volume: BackedUpVolume) -> VolumeInfo:
     thin = "yes" if volume.thin else "no"
+    settings = {"copies": str(volume.copies), "layout": volume.layout, "thin": thin}
     return VolumeInfo(
         id=volume.id,
         name=volume.name,
         size_bytes=volume.size_bytes,
         sector_bytes=volume.sector_bytes,
-        settings={"copies": str(volume.copies), "layout": volume.layout, "thin": thin},
+        settings=settings | ({"key_id": volume.key_id} if volume.key_id else {}),
     )
 
 
@@ -314,6 +316,9 @@ def _described(info: VolumeInfo) -> BackedUpVolume:
     copies = 0
     with suppress(ValueError):
         copies = int(info.settings.get("copies", "")[:3])
+    key_id = info.settings.get("key_id", "")
+    if key_id and not is_key_id(key_id):
+        raise DamagedError(f"the backup of {info.name} has an invalid key id")
     return BackedUpVolume(
         id=VolumeId(info.id),
         name=info.name,
@@ -322,6 +327,7 @@ def _described(info: VolumeInfo) -> BackedUpVolume:
         copies=copies,
         layout=info.settings.get("layout", ""),
         thin=info.settings.get("thin") == "yes",
+        key_id=key_id,
     )
 
 

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from vastskyd.model.api.paging import later_keys, page_in_order
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangedRange, ChangeList, VolumeView
+from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, NotFoundError
 from vastskyd.ports.thin_pools import ThinPools
@@ -26,6 +27,7 @@ class _Question(NamedTuple):
     pool: PoolName
     device: int
     since: int | None
+    header_bytes: int
 
 
 _Ranges = dict[str, ChangedRange]  # by their ends, which are the page keys, in order
@@ -54,7 +56,7 @@ class Changes:
         """
         device = _number(view, request.snapshot) if request.snapshot else current
         since = _number(view, request.since) if request.since else None
-        question = _Question(pool, device, since)
+        question = _Question(pool, device, since, header_bytes(view.key_id))
         ranges = self._kept.pop(question, None) if request.after else None
         if ranges is None:
             task = self._find(question)
@@ -104,9 +106,21 @@ class Changes:
         while True:
             async with self._turn:
                 self._outdated.discard(question)
-                found = await self._pools.changed_ranges(*question)
+                found = await self._pools.changed_ranges(*question[:3])
             if question not in self._outdated:
+                found = _without_header(found, question.header_bytes)
                 return {f"{each.offset_bytes + each.length_bytes:020}": each for each in found}
+
+
+def _without_header(ranges: tuple[ChangedRange, ...], size_bytes: int) -> tuple[ChangedRange, ...]:
+    """Converts ranges of a thin device to those of the volume that follows its header."""
+    if not size_bytes:
+        return ranges
+    spans = (
+        (max(0, each.offset_bytes - size_bytes), each.offset_bytes + each.length_bytes - size_bytes)
+        for each in ranges
+    )
+    return tuple(ChangedRange(offset_bytes=a, length_bytes=b - a) for a, b in spans if b > a)
 
 
 def _after(found: ChangedRange, token: str) -> ChangedRange:

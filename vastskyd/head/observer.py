@@ -18,6 +18,7 @@ from vastskyd.model.cluster.parity import split_array_number
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.device_names import (
     ChangeName,
+    CipherName,
     CloneExtentName,
     LegName,
     MirrorName,
@@ -188,6 +189,7 @@ def _combine(shown: _Shown) -> ObservedDevices:
         snapshots,
         _clone_sources(shown.devices),
         snapshot_devices,
+        _ciphers(shown.devices),
     )
 
 
@@ -201,7 +203,15 @@ def _clone_sources(devices: tuple[DmDevice, ...]) -> dict[VolumeId, dict[str, in
     return found
 
 
-def _volume(name: VolumeDeviceName, device: DmDevice) -> ObservedVolume:
+def _ciphers(devices: tuple[DmDevice, ...]) -> dict[VolumeId, dict[int | None, ObservedVolume]]:
+    found: dict[VolumeId, dict[int | None, ObservedVolume]] = {}
+    for device in devices:
+        if (name := CipherName.parse(device.uuid)) is not None:
+            found.setdefault(name.volume, {})[name.device] = _volume(name, device)
+    return found
+
+
+def _volume(name: VolumeDeviceName | CipherName, device: DmDevice) -> ObservedVolume:
     return ObservedVolume(
         device.name,
         device.device,

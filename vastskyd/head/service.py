@@ -27,6 +27,7 @@ from vastskyd.head.planning.actions import (
     UnmapVolume,
 )
 from vastskyd.head.planning.assembly import Plan, plan_volume
+from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.leg_paths import legs_changed, new_paths
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices
 from vastskyd.head.planning.parity_actions import StartParity
@@ -381,7 +382,7 @@ class HeadRole:
                 batch.append(action)
         if batch and volume not in self._acts:
             task = asyncio.create_task(self._act(volume, batch), name=f"volume {volume}")
-            exposes = any(isinstance(action, MapVolume | MapThinVolume) for action in batch)
+            exposes = any(map(_exposes, batch))
             self._acts[volume] = _Act(task, revision, legs_changed(batch), exposes)
 
     def _restore_paths(
@@ -523,6 +524,12 @@ class HeadRole:
             self._users[volume] = (error.message,)
             return self._users[volume] != before
         return True
+
+
+def _exposes(action: DeviceAction) -> bool:
+    if isinstance(action, MapCrypt):
+        return action.table.writable  # else it is a snapshot's
+    return isinstance(action, MapVolume | MapThinVolume)
 
 
 def _is_done(plan: Plan) -> bool:

@@ -281,7 +281,7 @@ def _volumes(records: Transaction) -> tuple[answers.RecoveredVolume, ...]:
         views.append(
             answers.RecoveredVolume(
                 name=volume.name,
-                size_bytes=volume.size_bytes,
+                size_bytes=volume.usable_bytes,
                 copies=volume.copies,
                 head=on.head if (on := volume.user_attachment()) is not None else "",
                 legs=len(legs),

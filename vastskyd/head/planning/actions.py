@@ -7,6 +7,7 @@ import msgspec
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.device_names import (
     ChangeName,
+    CipherName,
     LegName,
     MirrorName,
     PathName,
@@ -354,12 +355,13 @@ class MoveVolume(DeviceAction, frozen=True):
     `parts` are the segments in order, without their guards.
     """
 
-    name: VolumeDeviceName
+    name: VolumeDeviceName | CipherName
     dm_name: str
     parts: tuple[LinearTarget, ...]
 
     async def run(self, kernel: Kernel) -> None:
-        await kernel.dm.ensure_linear(self.dm_name, self.name.dm_uuid(), self.parts, public=True)
+        public = isinstance(self.name, VolumeDeviceName)
+        await kernel.dm.ensure_linear(self.dm_name, self.name.dm_uuid(), self.parts, public=public)
 
 
 class MapVolume(MoveVolume, frozen=True):
@@ -369,7 +371,7 @@ class MapVolume(MoveVolume, frozen=True):
 class MapThinVolume(DeviceAction, frozen=True):
     """Maps the volume's device onto its thin pool, even while it is in use."""
 
-    name: VolumeDeviceName
+    name: VolumeDeviceName | CipherName
     dm_name: str
     pool: PoolName
     device: int

@@ -20,6 +20,7 @@ from vastskyd.head.planning.actions import (
     SetUpMultipath,
     UnmapLeg,
 )
+from vastskyd.head.planning.encryption import base_name, plan_unencrypted_device, plan_volume_crypt
 from vastskyd.head.planning.layout_changes import (
     Target,
     device_of,
@@ -41,8 +42,9 @@ from vastskyd.head.planning.observed import (
 )
 from vastskyd.head.planning.pools import first_bytes, plain_bytes, plan_pool, pool_table, report_of
 from vastskyd.head.planning.teardown import plan_teardown
+from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.cluster.records import LegState
-from vastskyd.model.device_names import LegName, VolumeDeviceName, volume_dm_name
+from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
@@ -134,6 +136,7 @@ def plan_volume(
     status = _with_failure(_status(spec, active, condition, message), spec, segments)
     if spec.id in observed.volumes:
         size_bytes = observed.volumes[spec.id].size_bytes
+        size_bytes += HEADER_BYTES if spec.crypt and size_bytes else 0
         status = msgspec.structs.replace(status, size_bytes=size_bytes)
     if spec.pool is not None:
         status = msgspec.structs.replace(status, pool=report_of(draft))
@@ -331,7 +334,7 @@ def _without_new_segments(
 ) -> tuple[Draft, list[ObservedSegment]]:
     """Returns a volume in use as it was before its growth, while a new segment waits for its legs.
     Renames and snapshots then do not wait as well."""
-    spec, volume = draft.spec, draft.observed.volumes.get(draft.spec.id)
+    spec, volume = draft.spec, draft.observed.base(draft.spec.id)
     old = list(takewhile(lambda each: each.created or each.spec.initialised, segments))
     if volume is None or not volume.usable or not 0 < len(old) < len(segments):
         return draft, segments
@@ -361,8 +364,11 @@ def _expose(draft: Draft, segments: list[ObservedSegment]) -> None:
         for segment in segments
         if segment.array is not None and segment.array.read_only
     ]
+    draft.actions += plan_unencrypted_device(spec, draft.observed)
     if not draft.only_connects():
         return
+    if spec.crypt is None and spec.id in draft.observed.ciphers:
+        return  # a manager of an older release has dropped the key's id: keep the devices
     table = pool_table(spec, tuple(devices))
     is_plain = spec.pool is None
     is_used = spec.exposed or bool(draft.observed.snapshots.get(spec.id))
@@ -375,10 +381,12 @@ def _expose(draft: Draft, segments: list[ObservedSegment]) -> None:
 def _map(draft: Draft, parts: tuple[LinearTarget, ...]) -> None:
     """Plans the device of a volume that is mapped directly onto its segments."""
     spec, observed = draft.spec, draft.observed
-    name, seen = VolumeDeviceName(spec.id, spec.epoch), observed.volumes.get(spec.id)
+    (name, dm_name), seen = base_name(spec), observed.base(spec.id)
     if seen is None or not seen.usable:
-        draft.actions.append(MapVolume(name, volume_dm_name(spec.name), parts))
-    elif seen.dm_name != volume_dm_name(spec.name) and not seen.broken_off:
-        draft.actions.append(RenameVolume(seen.dm_name, volume_dm_name(spec.name)))
+        draft.actions.append(MapVolume(name, dm_name, parts))
+    elif seen.dm_name != dm_name and not seen.broken_off:
+        draft.actions.append(RenameVolume(seen.dm_name, dm_name))
     elif seen.below and set(seen.below) != {kernel_name(part.device) for part in parts}:
-        draft.actions.append(MoveVolume(name, volume_dm_name(spec.name), parts))
+        draft.actions.append(MoveVolume(name, dm_name, parts))
+    else:
+        draft.actions += plan_volume_crypt(spec, observed)

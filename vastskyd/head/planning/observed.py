@@ -120,13 +120,19 @@ class ObservedDevices:
     names. Those on top come first."""
     snapshot_devices: Mapping[str, str] = field(default_factory=dict)
     """The device file of each name in `snapshots`."""
+    ciphers: Mapping[VolumeId, Mapping[int | None, ObservedVolume]] = field(default_factory=dict)
+    """The devices below dm-crypt: a volume's by None, and its snapshots' by thin device id."""
 
     def volume_ids(self) -> tuple[VolumeId, ...]:
         """Returns all volumes that have any device here, in a fixed order."""
         ids = {leg.name.volume for leg in self.legs.values()}
         ids |= {volume for volume, _ in (*self.arrays, *self.mirrors, *self.copies)}
-        ids |= {*self.volumes, *self.pools, *self.snapshots, *self.clone_sources}
+        ids |= {*self.volumes, *self.pools, *self.snapshots, *self.clone_sources, *self.ciphers}
         return tuple(sorted(ids))
+
+    def base(self, volume: VolumeId) -> ObservedVolume | None:
+        """Returns the device that maps the volume's segments or its thin device."""
+        return self.ciphers.get(volume, {}).get(None) or self.volumes.get(volume)
 
     def leg(self, extent: ExtentId, epoch: int) -> ObservedLeg | None:
         """Returns the extent's leg, unless it is of another epoch."""
@@ -158,6 +164,7 @@ class ObservedDevices:
         if volume in self.pools:
             seen.add(self.pools[volume].name.epoch)
         seen |= set(self.clone_sources.get(volume, {}).values())
+        seen |= {each.epoch for each in self.ciphers.get(volume, {}).values()}
         return frozenset(seen)
 
     def stands_on(self, volume: VolumeId) -> frozenset[str]:
@@ -176,7 +183,7 @@ class ObservedDevices:
     def below_volume(self, volume: VolumeId) -> frozenset[str]:
         """Returns the kernel names of the devices directly below the volume's device
         and its pool."""
-        seen, pool = self.volumes.get(volume), self.pools.get(volume)
+        seen, pool = self.base(volume), self.pools.get(volume)
         found = frozenset(() if seen is None else seen.below)
         return found if pool is None else found | pool.status.below
 

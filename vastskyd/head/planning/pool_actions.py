@@ -3,7 +3,13 @@
 from vastskyd.head.planning.actions import DeviceAction
 from vastskyd.head.planning.clone_extents import extent_table, fits, packed_contents
 from vastskyd.model.cluster.pools import PoolStep, overflow_message, thin_clone_devices
-from vastskyd.model.device_names import CloneExtentName, PoolName, SnapshotDeviceName, SourceName
+from vastskyd.model.device_names import (
+    CipherName,
+    CloneExtentName,
+    PoolName,
+    SnapshotDeviceName,
+    SourceName,
+)
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import CloneExtentSpec, CloneSourceSpec
@@ -57,13 +63,14 @@ class DeleteThin(DeviceAction, frozen=True):
 
 
 class MapSnapshot(DeviceAction, frozen=True):
-    name: SnapshotDeviceName
+    name: SnapshotDeviceName | CipherName
     dm_name: str
     pool: PoolName
     size_bytes: int
 
     async def run(self, kernel: Kernel) -> None:
         uuid, device = self.name.dm_uuid(), self.name.device
+        assert device is not None  # noqa: S101  # only a volume has none
         await kernel.pools.ensure_thin(
             self.dm_name, uuid, self.pool, device, self.size_bytes, writable=False
         )

@@ -14,6 +14,13 @@ from vastskyd.head.planning.actions import (
 )
 from vastskyd.head.planning.clone_extents import byte_range
 from vastskyd.head.planning.clone_sources import before_step, plan_clone_sources, plan_removal
+from vastskyd.head.planning.encryption import (
+    MapCrypt,
+    UnmapCipher,
+    base_name,
+    crypt_table,
+    plan_volume_crypt,
+)
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.observed import ObservedPool, kernel_name
 from vastskyd.head.planning.pool_actions import (
@@ -31,15 +38,14 @@ from vastskyd.model.cluster.pools import (
     StepKind,
 )
 from vastskyd.model.device_names import (
+    CipherName,
     PoolName,
     SnapshotDeviceName,
     SourceName,
-    VolumeDeviceName,
     snapshot_dm_name,
-    volume_dm_name,
 )
 from vastskyd.model.segment_layout import GUARD_BYTES
-from vastskyd.model.state.desired_state import PoolSpec, SnapshotSpec, VolumeSpec
+from vastskyd.model.state.desired_state import CryptSpec, PoolSpec, SnapshotSpec, VolumeSpec
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import PoolStatus, PoolTable
@@ -76,7 +82,7 @@ def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
     on its segments, because it is in use and the pool is not recorded yet."""
     spec, observed = draft.spec, draft.observed
     name, seen = PoolName(spec.id, spec.epoch), observed.pools.get(spec.id)
-    volume = observed.volumes.get(spec.id)
+    volume = observed.base(spec.id)
     is_plain = volume is not None and volume.usable and not _is_on_pool(volume.below, seen)
     if seen is None or not seen.made:
         is_new = PoolStep(number=1, kind=StepKind.CREATE) in pool.steps
@@ -117,7 +123,7 @@ def _free_space(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> list[Device
     spec, steps = draft.spec, _pending_steps(pool, seen)
     creating = [step for step in steps if step.kind is not StepKind.DELETE]
     needed = {step.number for step in creating} | {step.device for step in creating}
-    snapshots = draft.observed.snapshots.get(spec.id, {})
+    snapshots = {*draft.observed.snapshots.get(spec.id, {}), *_ciphers(draft)}
     sources = draft.observed.clone_sources.get(spec.id, {})
     deletions = (
         DeleteThin(seen.name, step.device)
@@ -133,16 +139,14 @@ def _free_space(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> list[Device
 def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
     """Plans the volume's device, the pool's next steps, and then the devices of snapshots. A
     missing volume device is created after the steps, because nobody may write before them."""
-    spec, volume = draft.spec, draft.observed.volumes.get(draft.spec.id)
-    dm_name = volume_dm_name(spec.name)
+    spec, volume = draft.spec, draft.observed.base(draft.spec.id)
+    (name, dm_name), top = base_name(spec), draft.observed.volumes.get(spec.id)
     steps, size_bytes = _pending_steps(pool, seen), spec.size_bytes
     # A snapshot has the size at its request, so the volume must not grow before it is created.
     is_origin = any(step.kind is StepKind.SNAPSHOT and step.device == pool.device for step in steps)
     if volume is not None and is_origin:
         size_bytes = volume.size_bytes
-    mapped = MapThinVolume(
-        VolumeDeviceName(spec.id, spec.epoch), dm_name, seen.name, pool.device, size_bytes
-    )
+    mapped = MapThinVolume(name, dm_name, seen.name, pool.device, size_bytes)
     if (volume is not None and volume.broken_off) or plan_removal(draft, pool):
         return
     if volume is not None and volume.dm_name != dm_name:
@@ -151,12 +155,16 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
         volume.suspended or not _is_on_pool(volume.below, seen) or volume.size_bytes != size_bytes
     ):
         draft.actions.append(mapped)
+        if top is not None and not _is_on_pool(volume.below, seen):  # it can pass discards now
+            draft.actions += plan_volume_crypt(spec, draft.observed, reload=True)
+    elif (top is not None or not steps) and (crypt := plan_volume_crypt(spec, draft.observed)):
+        draft.actions += crypt
     elif steps:
-        used = "" if volume is None else volume.dm_name
+        used = "" if top is None else top.dm_name
         draft.actions += _free_space(draft, pool, seen)
-        versions = _deleted_versions(draft, pool)
+        active = _deleted_versions(draft, pool) | _ciphers(draft)
         for step in steps:
-            if step.kind is StepKind.DELETE and step.device in versions:
+            if step.kind is StepKind.DELETE and step.device in active:
                 break
             draft.actions += [*before_step(pool, seen, step), TakeStep(seen.name, step, used)]
     elif spec.exposed and (volume is None or not volume.usable):
@@ -181,10 +189,19 @@ def _deleted_versions(draft: Draft, pool: PoolSpec) -> set[int]:
     return {step.device for step in pool.steps if step.kind is StepKind.DELETE} & there.keys()
 
 
-def _unwanted_snapshots(draft: Draft, pool: PoolSpec) -> list[UnmapSnapshot]:
+def _ciphers(draft: Draft) -> set[int]:
+    """Returns the snapshots that have a cipher device."""
+    return {each for each in draft.observed.ciphers.get(draft.spec.id, {}) if each is not None}
+
+
+def _unwanted_snapshots(draft: Draft, pool: PoolSpec) -> list[DeviceAction]:
     there, wanted = draft.observed.snapshots.get(draft.spec.id, {}), _wanted_snapshots(draft, pool)
     forced = _deleted_versions(draft, pool)
-    return [UnmapSnapshot(there[each], each in forced) for each in sorted(there.keys() - wanted)]
+    unused = sorted(_ciphers(draft) - there.keys() - wanted.keys())
+    return [
+        *(UnmapCipher(draft.observed.ciphers[draft.spec.id][each].dm_name) for each in unused),
+        *(UnmapSnapshot(there[each], each in forced) for each in sorted(there.keys() - wanted)),
+    ]
 
 
 def _plan_snapshots(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
@@ -194,10 +211,24 @@ def _plan_snapshots(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
     for device, snapshot in sorted(_wanted_snapshots(draft, pool).items()):
         dm_name = snapshot_dm_name(f"{spec.name}@{snapshot.name}")
         if device not in there:
-            name = SnapshotDeviceName(spec.id, device, spec.epoch)
-            draft.actions.append(MapSnapshot(name, dm_name, seen.name, snapshot.size_bytes))
+            crypt = None if snapshot == pool.backup else spec.crypt  # backups hold ciphertext
+            draft.actions.append(_map_snapshot(draft, seen.name, snapshot, dm_name, crypt))
         elif there[device] != dm_name:
             draft.actions.append(RenameVolume(there[device], dm_name))
+
+
+def _map_snapshot(
+    draft: Draft, pool: PoolName, snapshot: SnapshotSpec, dm_name: str, crypt: CryptSpec | None
+) -> DeviceAction:
+    """Returns the action that creates the snapshot's lowest missing device."""
+    name = SnapshotDeviceName(pool.volume, snapshot.device, pool.epoch)
+    if crypt is None:
+        return MapSnapshot(name, dm_name, pool, snapshot.size_bytes)
+    below = draft.observed.ciphers.get(pool.volume, {}).get(snapshot.device)
+    if below is None or below.broken_off:
+        cipher = CipherName(pool.volume, snapshot.device, pool.epoch)
+        return MapSnapshot(cipher, cipher.dm_name(), pool, snapshot.size_bytes)
+    return MapCrypt(dm_name, name.dm_uuid(), crypt_table(crypt, below, writable=False))
 
 
 def report_of(draft: Draft) -> PoolReport | None:

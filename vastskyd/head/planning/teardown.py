@@ -19,6 +19,7 @@ from vastskyd.head.planning.actions import (
     UnmapLeg,
     UnmapVolume,
 )
+from vastskyd.head.planning.encryption import UnmapCipher
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.observed import (
     LegFailure,
@@ -65,6 +66,8 @@ def plan_teardown(
         for leg in legs
         if leg.queues_io and not force and leg.name.extent in failures
     ]
+    ciphers = [UnmapCipher(each.dm_name) for each in observed.ciphers.get(volume, {}).values()]
+    released += ciphers
     if clones:
         return (*released, UnmapCloneSource(clones, force))
     if pool is not None:
@@ -78,7 +81,7 @@ def plan_teardown(
         return (*released, *(UnmapLeg(leg.name) for leg in legs))
     if seen is not None:
         return (UnmapVolume(seen.dm_name, force),)
-    return ()
+    return tuple(ciphers)
 
 
 def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:

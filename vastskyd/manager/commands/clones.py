@@ -20,6 +20,7 @@ from vastskyd.manager.rules.copy_changes import missing_bytes
 from vastskyd.manager.state.capacity import wanted_copies
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.new_segments import place_for
 from vastskyd.manager.state.pools import (
@@ -69,6 +70,7 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     snapshot = get_snapshot(context, source.id, request.snapshot)[2] if request.snapshot else None
     check_pools(context, "a clone")
     check_copied(context, source, "be cloned")
+    check_formatted(source, "be cloned")
     source, pool = ensure_pool(context, source)
     check_steps(source, pool)
     _check_count(source, pool)
@@ -155,6 +157,7 @@ def _new_volume(
         created_s=context.wall_s,
         sector_bytes=sector_bytes(context, source),
         transport=source.transport,
+        key_id=source.key_id,
         cache=source.cache,
         auto_legs=source.auto_legs and not copies,
     )

@@ -37,14 +37,15 @@ def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
     """
     volume = context.records.volume(request.volume)
     _check(context, volume, request.size_bytes)
-    size_bytes = align_up(request.size_bytes)
+    size_bytes = align_up(request.size_bytes) + volume.header_bytes
     if is_thin(volume):
-        check_thin_size(size_bytes, placement_policy(context, volume.copies, volume.layout))
+        policy = placement_policy(context, volume.copies, volume.layout, volume.key_id)
+        check_thin_size(size_bytes, policy)
         to_bytes = size_bytes if volume.growing else 0  # these segments only extend its pool
         context.records.put(
             msgspec.structs.replace(volume, size_bytes=size_bytes, growing_to_bytes=to_bytes)
         )
-        message = f"volume {volume.name} has {format_unrounded(size_bytes)} now"
+        message = f"volume {volume.name} has {format_unrounded(align_up(request.size_bytes))} now"
         context.event(Severity.INFO, "volume-grown", volume.id, message)
         return context.start_job(JobKind.GROW, volume.id, volume.name)
     more_bytes = size_bytes - volume.size_bytes
@@ -69,9 +70,9 @@ def _check(context: PlanningContext, volume: Volume, size_bytes: int) -> None:
             f"volume {volume.name} is {doing}",
             hint="wait for its job, which `vastskyctl job list --running` shows",
         )
-    if align_up(size_bytes) <= volume.size_bytes:
+    if align_up(size_bytes) <= volume.usable_bytes:
         raise ConflictError(
-            f"volume {volume.name} has {format_unrounded(volume.size_bytes)}, and cannot shrink",
+            f"volume {volume.name} has {format_unrounded(volume.usable_bytes)}, and cannot shrink",
             hint="specify a larger size, or +SIZE to add to the current one",
         )
     check_pool_size(volume, size_bytes)

@@ -3,6 +3,7 @@
 import msgspec
 
 from vastskyd.manager.commands.copies import has_parity_volumes, older_release
+from vastskyd.manager.commands.keys import check_key_managers
 from vastskyd.manager.commands.service_checks import check_service_managers
 from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
 from vastskyd.manager.state.context import PlanningContext
@@ -24,6 +25,7 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     _check_set(context, cluster, wanted)
     check_service_managers(context, (node for node in wanted if node not in managers_of(cluster)))
     reported = [node for node in wanted if context.node_status[node].report is not None]
+    check_key_managers(context, reported)
     older = [node for node in reported if not context.node_status[node].knows_parity]
     if older and has_parity_volumes(context):
         raise older_release(older, "managing volumes with parity")

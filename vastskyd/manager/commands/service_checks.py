@@ -4,6 +4,7 @@ import ipaddress
 from collections.abc import Iterable
 
 from vastskyd.manager.commands.copies import check_reported, older_release
+from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Volume
@@ -38,6 +39,7 @@ def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -
     if volume.serving is None or volume.serving.mount is None:
         return
     _check_release(context, [head])
+    check_key(context, volume, head)
     status = context.node_status[head]
     if packages := status.missing_packages(volume.serving):
         raise ConflictError(

@@ -52,6 +52,7 @@ def create_share(context: PlanningContext, request: requests.CreateShare) -> Job
         layout=request.layout,
         transport=request.transport,
         thin=request.thin,
+        encrypt=request.encrypt,
         legs=request.legs,
         auto_legs=request.auto_legs,
     )

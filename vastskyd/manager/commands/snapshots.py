@@ -16,6 +16,7 @@ from vastskyd.manager.rules.pools import (
 )
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import find_snapshot, free_name, older_hosts, time_name
 from vastskyd.manager.state.services import how_to_detach
@@ -61,6 +62,7 @@ def create_snapshot(context: PlanningContext, request: CreateSnapshot) -> Job:
             hint="use another name, or none to name the snapshot after the time",
         )
     check_copied(context, volume, "have snapshots")
+    check_formatted(volume, "have snapshots")
     volume, pool = ensure_pool(context, volume)
     _check_count(volume, pool)
     check_space(context, volume, pool, "get a snapshot")

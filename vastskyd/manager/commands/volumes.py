@@ -11,6 +11,7 @@ from vastskyd.manager.commands.copies import (
     check_raid456,
     older_release,
 )
+from vastskyd.manager.commands.keys import check_key, key_for_new_volume
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.snapshots import (
@@ -39,6 +40,7 @@ from vastskyd.model.api.requests import (
     SetStandby,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -83,14 +85,16 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         check_raid456(context, *request.standby)
     if request.thin:
         check_pools(context, "a thin volume")
-    policy = placement_policy(context, copies, layout)
+    key_id = key_for_new_volume(context) if request.encrypt else ""
+    policy = placement_policy(context, copies, layout, key_id)
     place = place_widest if request.auto_legs else place_new
     pool = new_pool(context, request.size_bytes, request.standby) if request.thin else None
-    placed, metadata_bytes = place(context, request.size_bytes, policy, pool)
+    size_bytes = request.size_bytes + header_bytes(key_id)
+    placed, metadata_bytes = place(context, size_bytes, policy, pool)
     volume = Volume(
         id=new_volume_id(context),
         name=name,
-        size_bytes=align_up(request.size_bytes),
+        size_bytes=align_up(size_bytes),
         copies=len(placed[0].extents),
         layout=layout,
         state=VolumeState.CREATING,
@@ -100,9 +104,12 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         sector_bytes=common_sector_bytes(context, placed),
         transport=transport,
         pool=pool,
+        key_id=key_id,
+        unformatted=request.encrypt,
         auto_legs=request.auto_legs,
         cache=request.cache or context.records.the_cluster().cache,
     )
+    check_key(context, volume, *volume.standby)
     if request.cache is not None:  # the default falls back to write-through instead
         check_cache(context, volume)
     volume, segments = new_segments(context, volume, placed, metadata_bytes)
@@ -128,6 +135,7 @@ def set_standby(context: PlanningContext, request: SetStandby) -> None:
     heads = standby_heads(context, request.heads)
     if uses_parity(volume):
         check_raid456(context, *heads)
+    check_key(context, volume, *heads)
     for head in heads:
         if context.node_status[head].online:
             check_service_head(context, head, volume)
@@ -229,6 +237,7 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
     status = context.node_status[head.id]
     if uses_parity(volume):
         check_raid456(context, head.id)
+    check_key(context, volume, head.id)
     if status.report is not None and not status.knows_pool_of(volume):
         raise older_release([head.id], f"the thin pool of volume {volume.name}")
     if status.report is not None and volume.cached and not status.knows_write_back:

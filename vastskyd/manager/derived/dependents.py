@@ -211,6 +211,7 @@ def _of_volume(record: Record | None) -> object:
         record.pool,
         record.epoch,
         record.sector_bytes,
+        record.unformatted,
         None
         if on is None
         else (on.head, on.export_key, on.mending, on.state is AttachmentState.UNFENCED),

@@ -40,6 +40,7 @@ from vastskyd.model.state.desired_state import (
     CandidateMessage,
     CloneExtentSpec,
     CloneSourceSpec,
+    CryptSpec,
     DiskSpec,
     Endpoint,
     ExportServerSpec,
@@ -199,6 +200,8 @@ def _recovery_metadata(
         pool=volume.pool if holds_pool(volume, segment) else None,
         sector_bytes=volume.sector_bytes,
         settings=None if segment.index else settings_of(volume),
+        key_id=volume.key_id,
+        unformatted=volume.unformatted,
         parity=segment.parity,
         segment_copies=segment.copies,
         volume_layout=volume.layout if has_parity else None,
@@ -301,8 +304,17 @@ def volume_spec(
         exposed=not attachment.mending,
         serving=_serving(context, head, volume),
         pool=_pool_spec(context, volume),
+        crypt=_crypt_spec(volume),
         objects=None if attachment.mending else object_service(context.records, volume),
     )
+
+
+def _crypt_spec(volume: Volume) -> CryptSpec | None:
+    """A restore writes ciphertext, and the header with it."""
+    if not volume.key_id or volume.restoring:
+        return None
+    sector_bytes = volume.sector_bytes or SECTOR_BYTES
+    return CryptSpec(key_id=volume.key_id, format=volume.unformatted, sector_bytes=sector_bytes)
 
 
 def _serving(context: PlanningContext, head: Node, volume: Volume) -> Serving | None:

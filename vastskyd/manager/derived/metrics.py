@@ -227,7 +227,7 @@ def _volumes(look: Look) -> Steps:
     shown = _shown(context, found)
     yield Family(VOLUMES, (((health.value,), number) for health, number in counts.items()))
     yield Family(VOLUME_HEALTH, (((*_ids(volume), health), 1) for volume, health in shown))
-    yield Family(VOLUME_SIZE, ((_ids(volume), volume.size_bytes) for volume, _ in shown))
+    yield Family(VOLUME_SIZE, ((_ids(volume), volume.usable_bytes) for volume, _ in shown))
     copies = ((_ids(each), full_copies(each.layout, each.copies)) for each, _ in shown)
     yield Family(VOLUME_COPIES, copies)
     attached = (

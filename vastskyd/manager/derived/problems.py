@@ -21,11 +21,13 @@ from vastskyd.manager.rules.redundancy import rebuild_delay_s
 from vastskyd.manager.rules.scrub import undecided
 from vastskyd.manager.state import sector_sizes
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.manager.state.pool_growth import space_warnings
 from vastskyd.manager.state.services import mount_problem
 from vastskyd.model.api.views import Problem, SubjectType
+from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.records import (
     SERVING,
     Disk,
@@ -159,6 +161,11 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     elif node_status.online and node_status.report is not None:
         for each in node_status.report.problems:
             yield problem("node-fails", f": {each}")
+        if locked := locked_volumes(context, node.id):
+            first = min(locked, key=lambda each: each.name)
+            more = f" and {len(locked) - 1} more" if locked[1:] else ""
+            message = f" lacks key {first.key_id}, and cannot unlock volume {first.name}{more}"
+            yield problem("key-missing", message, load_hint(node.id))
 
 
 def rebuild_start_s(context: PlanningContext, node: Node) -> float:

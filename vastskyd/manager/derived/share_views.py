@@ -35,7 +35,7 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
     return ShareView(
         id=volume.id,
         name=volume.name,
-        size_bytes=volume.size_bytes,
+        size_bytes=volume.usable_bytes,
         health=health.value,
         state=state,
         message=message or why,

@@ -92,7 +92,7 @@ def _part_view(
         id=INDEX if own is None else own.id,
         volume=volume.name,
         volume_id=volume.id,
-        size_bytes=volume.size_bytes,
+        size_bytes=volume.usable_bytes,
         health=health.value,
         copies=volume.copies,
         copies_in_sync=min(

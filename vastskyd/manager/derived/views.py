@@ -119,6 +119,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         volumes_single=state.indexes.single,
         time_s=context.wall_s,
         managers=cluster.managers,
+        key_id=cluster.key_id,
         used_bytes=space.used_bytes,
         free_unreachable_bytes=space.free_unreachable_bytes,
         free_unschedulable_bytes=space.free_unschedulable_bytes,
@@ -223,6 +224,7 @@ def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
         used_bytes=space.used_bytes,
         free_bytes=space.free_bytes,
         allowed_units=node_status.report.head.allowed_units if node_status.report else (),
+        key_ids=node_status.key_ids,
     )
 
 

@@ -142,7 +142,7 @@ def _sort_key(context: PlanningContext, order: VolumeOrder) -> Callable[[Volume]
             ranks = {v: _WORST_FIRST.index(health) for v, (health, _) in healths(context).items()}
             return lambda volume: str(ranks.get(volume.id, len(_WORST_FIRST) - 1))
         case VolumeOrder.SIZE:
-            return lambda volume: f"{volume.size_bytes:020}"
+            return lambda volume: f"{volume.usable_bytes:020}"
         case VolumeOrder.COPIES:
             return lambda volume: f"{full_copies(volume.layout, volume.copies):03}"
         case VolumeOrder.HEAD:
@@ -216,7 +216,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
     return VolumeView(
         id=volume.id,
         name=volume.name,
-        size_bytes=volume.size_bytes,
+        size_bytes=volume.usable_bytes,
         copies=volume.copies,
         layout=volume.layout,
         state=VolumeState.CREATING if volume.restoring else volume.state,
@@ -235,6 +235,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         cache_note=cache_note(context, volume, statuses),
         initiators=() if volume.serving is None else volume.serving.initiators,
         thin=is_thin(volume),
+        key_id=volume.key_id,
         snapshots=() if brief else _snapshot_views(volume),
         space_bytes=0 if pool is None else pool.size_bytes,
         space_used_bytes=0 if pool is None else pool.used_bytes,
@@ -283,7 +284,7 @@ def _snapshot_views(volume: Volume) -> tuple[SnapshotView, ...]:
     return tuple(
         SnapshotView(
             name=each.name,
-            size_bytes=each.size_bytes,
+            size_bytes=each.size_bytes - volume.header_bytes,
             made_s=each.made_s,
             automatic=each.automatic,
             device=volume_device(f"{volume.name}@{each.name}")

@@ -110,12 +110,20 @@ class _Rebuilding:
         for volume, found in sorted(self._inventories.volumes.items()):
             self._put_volume(volume, found)
         self._notes += settle_services(self._transaction)
+        self._restore_key()
         self._release_unused()
         self._check_attached()
         self._list_missing()
         return Rebuilt(
             self._transaction, tuple(self._missing), tuple(self._blocked), tuple(self._notes)
         )
+
+    def _restore_key(self) -> None:
+        """Disks record only the keys of volumes. If these differ, loading one selects it."""
+        cluster = self._transaction.the_cluster()
+        keys = {each.key_id for each in self._transaction.volumes.values() if each.key_id}
+        if len(keys) == 1 and not cluster.key_id:
+            self._transaction.put(msgspec.structs.replace(cluster, key_id=keys.pop()))
 
     # --- volumes ----------------------------------------------------------------------------
 
@@ -170,6 +178,8 @@ class _Rebuilding:
             backups=() if before is None else before.backups,
             pool=_pool(found, segments),
             sector_bytes=newest.sector_bytes,
+            key_id=max(f.record.key_id for f in found),
+            unformatted={f.record.unformatted for f in found if f.record.key_id} == {True},
             journals=parts[len(segments) :],
             last_journal=max((*journal_indexes(found), *journals), default=0),
         )

@@ -41,6 +41,8 @@ from vastskyd.model.errors import (
     TEXT_LENGTH_MAX,
     BusyError,
     ConflictError,
+    DamagedError,
+    DeniedError,
     ExistsError,
     UnreachableError,
     VastskyError,
@@ -327,11 +329,12 @@ def _has_waited_too_long(
 
 
 def _is_final(attachment: Attachment, status: VolumeStatus | None) -> bool:
-    """Returns whether waiting is useless, because another device has the volume's name."""
+    """Returns whether waiting is useless, because another device has the volume's name, or
+    because the volume cannot be unlocked."""
     return (
         status is not None
         and status.epoch == attachment.epoch
-        and status.error_code == ExistsError.code
+        and status.error_code in (ExistsError.code, DeniedError.code, DamagedError.code)
     )
 
 

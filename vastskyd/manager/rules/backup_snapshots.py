@@ -18,6 +18,7 @@ from vastskyd.manager.state.backups import (
 )
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import is_thin, older_hosts, pool_report
 from vastskyd.manager.state.sector_sizes import sector_bytes
@@ -53,6 +54,7 @@ def start_backup(
             copies=volume.copies,
             layout=volume.layout.value,
             thin=is_thin(volume),
+            key_id=volume.key_id,
         ),
         device=pool.last,
         label=datetime.fromtimestamp(context.wall_s, UTC).strftime("%Y%m%d-%H%M%S"),
@@ -71,6 +73,7 @@ def older_head(context: PlanningContext, head: NodeId) -> ConflictError | None:
 
 def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
     check_copied(context, volume, "be backed up")
+    check_formatted(volume, "be backed up")
     wait = "wait for its job, which `vastskyctl job list --running` shows"
     if volume.state is not VolumeState.AVAILABLE:
         raise ConflictError(f"volume {volume.name} is still being created", hint=wait)

@@ -62,7 +62,7 @@ def grow_volumes(context: PlanningContext) -> None:
         if grown is None:
             context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
         elif not is_growing(grown) and _has_new_size(context, grown):
-            message = f"volume {grown.name} has {format_unrounded(grown.size_bytes)} now"
+            message = f"volume {grown.name} has {format_unrounded(grown.usable_bytes)} now"
             context.end_job(job, message)
 
 
@@ -202,7 +202,7 @@ def _finish_if_ready(context: PlanningContext, volume: Volume) -> None:
     )
     context.records.put(grown)
     if size_bytes > volume.size_bytes:
-        message = f"volume {volume.name} has {format_unrounded(size_bytes)} now"
+        message = f"volume {volume.name} has {format_unrounded(grown.usable_bytes)} now"
         context.event(Severity.INFO, "volume-grown", volume.id, message)
 
 

@@ -106,7 +106,7 @@ def with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
     legs = (leg for segment in volume.stored_segments() for leg in segment.all_legs())
     hosts = {context.node_of(leg.extent) for leg in legs} | set(volume.standby)
     hosts.add(volume.attachment.head if volume.attachment else None)
-    pool = empty_pool(context, volume.size_bytes, hosts)
+    pool = empty_pool(context, volume.usable_bytes, hosts)
     volume = msgspec.structs.replace(volume, pool=pool)
     return with_extension(context, volume, first_extension(context, volume)), pool
 

@@ -20,6 +20,7 @@ from vastskyd.manager.rules.detached_repair import repair_detached
 from vastskyd.manager.rules.disk_discovery import follow_candidates
 from vastskyd.manager.rules.disk_retirement import follow_retirements
 from vastskyd.manager.rules.disks import follow_disks, follow_extents, follow_moved_disks
+from vastskyd.manager.rules.encryption import record_headers
 from vastskyd.manager.rules.growth import grow_volumes
 from vastskyd.manager.rules.layout_changes import change_layouts, follow_layout_changes
 from vastskyd.manager.rules.maintenance import follow_maintenance
@@ -153,6 +154,7 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     follow_candidates,
     follow_extents,
     finish_creations,
+    record_headers,
     grow_volumes,
     follow_clones,
     follow_pools,

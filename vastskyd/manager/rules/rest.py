@@ -77,6 +77,7 @@ class RestJudge:
             or volume.scrub is not None
             or volume.unclean
             or volume.growing
+            or (volume.unformatted and volume.attachment is not None)
             or _changes_cache(volume)
             or has_clones(volume)
             or is_scrub_due(self._context, volume)

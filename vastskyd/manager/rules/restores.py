@@ -13,6 +13,7 @@ from vastskyd.manager.rules.pools import new_pool
 from vastskyd.manager.state.backups import tasks_of, usable_heads
 from vastskyd.manager.state.capacity import wanted_copies
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.encryption import older_nodes
 from vastskyd.manager.state.geometry import count_domains, substitutes
 from vastskyd.manager.state.new_segments import new_segments, place_widest
 from vastskyd.manager.state.pools import older_hosts
@@ -45,10 +46,16 @@ def create_restored_volume(
     name = task.work.volume.name
     if context.records.volume_named(name) is not None:
         raise ExistsError(f"there is a volume {name} already", hint="choose another name")
+    older = [node for node in older_nodes(context) if context.node_status[node].report]
+    if original.key_id and older:
+        raise ConflictError(
+            f"the backup is of an encrypted volume, which {', '.join(older)} cannot have",
+            hint="upgrade vastskyd there: `vastskyctl status` lists the releases",
+        )
     copies, layout = _geometry(context, original, task)
     thin = original.thin and not older_hosts(context)
     pool = new_pool(context, original.size_bytes, ()) if thin else None
-    policy = placement_policy(context, copies, layout)
+    policy = placement_policy(context, copies, layout, original.key_id)
     try:
         placed, metadata_bytes = place_widest(context, original.size_bytes, policy, pool)
     except NoSpaceError as error:
@@ -71,6 +78,7 @@ def create_restored_volume(
         pool=pool,
         cache=context.records.the_cluster().cache,
         restoring=True,
+        key_id=original.key_id,
     )
     volume, segments = new_segments(context, volume, placed, metadata_bytes)
     context.records.put(msgspec.structs.replace(volume, segments=segments))

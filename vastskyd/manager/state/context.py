@@ -18,6 +18,7 @@ from vastskyd.manager.state.placement import (
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
@@ -425,12 +426,15 @@ def find_disk(context: PlanningContext, text: str) -> Disk:
     )
 
 
-def placement_policy(context: PlanningContext, copies: int, layout: Layout) -> PlacementPolicy:
-    """Returns the placement constraints of a new volume, other than its size."""
+def placement_policy(
+    context: PlanningContext, copies: int, layout: Layout, key_id: str = ""
+) -> PlacementPolicy:
+    """Returns the placement constraints of a new volume, other than its size. The header of an
+    encrypted one must neither add a segment nor lower the maximum size."""
     with_array = LAYOUTS[layout].has_array
     return PlacementPolicy(
         copies,
-        context.policy.segment_max_bytes,
+        context.policy.segment_max_bytes + header_bytes(key_id),
         context.failure_domain,
         with_array,
         context.records.partners,

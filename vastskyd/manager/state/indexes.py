@@ -165,7 +165,7 @@ class Indexes:
 
     def _count(self, volume: Record | None, sign: int) -> None:
         if isinstance(volume, Volume):
-            self.volume_bytes += sign * volume.size_bytes
+            self.volume_bytes += sign * volume.usable_bytes
             shape = volume.layout, volume.copies
             self.shapes[shape] += sign
             if not self.shapes[shape]:

@@ -140,7 +140,7 @@ def segments_max(volume: Volume) -> int:
 
 def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Placed:
     """Returns where more segments of the volume would be stored. Raises NoSpaceError."""
-    policy = placement_policy(context, volume.copies, volume.layout)
+    policy = placement_policy(context, volume.copies, volume.layout, volume.key_id)
     return _place(context, size_bytes, policy, lambda spaces: suitable(context, volume, spaces))
 
 

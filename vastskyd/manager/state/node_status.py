@@ -97,6 +97,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
     def can_serve(self, volume: Volume) -> bool:
         """Returns whether a head with this status can use the volume and run its services."""
         serving = volume.serving
+        if not self.has_key_of(volume):
+            return False
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
             return False
         return self.can_use(volume) and self.can_mount(volume) and not self.lacks_network(serving)
@@ -136,6 +138,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
         if not self.knows_pool_of(volume):
             return False
         if volume.pool is not None and volume.pool.thin_clones and not self.knows_thin_clones:
+            return False
+        if volume.key_id and not self.knows_encryption:
             return False
         if volume.cached and not self.knows_write_back:
             return False
@@ -178,6 +182,17 @@ class NodeStatus(msgspec.Struct, frozen=True):
     @property
     def knows_write_back(self) -> bool:
         return self.report is not None and self.report.write_back
+
+    @property
+    def knows_encryption(self) -> bool:
+        return self.report is not None and self.report.key_ids is not None
+
+    @property
+    def key_ids(self) -> tuple[str, ...]:
+        return () if self.report is None else self.report.key_ids or ()
+
+    def has_key_of(self, volume: Volume) -> bool:
+        return not volume.key_id or volume.key_id in self.key_ids
 
     @property
     def knows_mounts(self) -> bool:

@@ -162,6 +162,8 @@ def _allowed_sizes(context: PlanningContext, volume: Volume) -> list[int]:
 
 def can_hold(context: PlanningContext, space: FreeSpace, volume: Volume) -> bool:
     status = context.node_status[space.location.node]
+    if volume.key_id and not status.knows_encryption:
+        return False
     pools = status.knows_pool_of(volume)
     parity = not volume.journals or status.knows_parity
     return pools and parity and status.knows(volume.layout) and status.serves(volume.transport)

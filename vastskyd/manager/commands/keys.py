@@ -1,0 +1,78 @@
+"""Records the cluster key's id, and checks requests for encrypted volumes."""
+
+from collections.abc import Iterable
+
+import msgspec
+
+from vastskyd.manager.commands.copies import check_reported, older_release
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.encryption import older_nodes
+from vastskyd.model.api.requests import SetKey
+from vastskyd.model.cluster.keys import is_key_id, load_hint
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.ids import NodeId
+
+_FEATURE = "encryption at rest"
+_KEYS_NAMED_MAX = 5
+
+
+def set_key(context: PlanningContext, request: SetKey) -> None:
+    if not is_key_id(request.key_id):
+        raise InvalidError("the key's id must be 16 hexadecimal digits in lower case")
+    cluster, known = context.records.the_cluster(), _known_keys(context)
+    if known and request.key_id not in known and not request.replace:
+        raise ConflictError(
+            f"this cluster uses key {', '.join(sorted(known)[:_KEYS_NAMED_MAX])}, not key"
+            f" {request.key_id}",
+            hint="load the cluster's key; `vastskyctl cluster key create --replace` gives new"
+            " volumes another one",
+        )
+    if cluster.key_id != request.key_id and (request.replace or not cluster.key_id):
+        _refuse_older(context, older_nodes(context))
+        context.records.put(msgspec.structs.replace(cluster, key_id=request.key_id))
+        message = f"new encrypted volumes use key {request.key_id} from now on"
+        context.event(Severity.INFO, "key-set", cluster.id, message)
+
+
+def _known_keys(context: PlanningContext) -> set[str]:
+    used = {volume.key_id for volume in context.records.volumes.values()}
+    return (used | {context.records.the_cluster().key_id}) - {""}
+
+
+def key_for_new_volume(context: PlanningContext) -> str:
+    key_id = context.records.the_cluster().key_id
+    if not key_id:
+        raise ConflictError(
+            "the cluster has no key for encrypted volumes",
+            hint="create one with `vastskyctl cluster key create`, and run `vastskyctl cluster key"
+            " load` on each head",
+        )
+    _refuse_older(context, older_nodes(context))
+    return key_id
+
+
+def check_key(context: PlanningContext, volume: Volume, *heads: NodeId) -> None:
+    """Raises ConflictError if one of the heads reports that it cannot unlock the volume. One that
+    has not reported yet, as at boot, refuses the volume itself."""
+    for head in heads if volume.key_id else ():
+        status = context.node_status[head]
+        if status.online and status.report is not None and not status.has_key_of(volume):
+            _refuse_older(context, [] if status.knows_encryption else [head])
+            raise ConflictError(
+                f"volume {volume.name} is encrypted with key {volume.key_id}, which {head} lacks",
+                hint=load_hint(head),
+            )
+
+
+def check_key_managers(context: PlanningContext, managers: Iterable[NodeId]) -> None:
+    """Raises ConflictError if one of the managers would forget which volumes are encrypted."""
+    older = [node for node in managers if not context.node_status[node].knows_encryption]
+    if older and _known_keys(context):
+        raise older_release(older, "managing a cluster with encrypted volumes")
+
+
+def _refuse_older(context: PlanningContext, nodes: list[NodeId]) -> None:
+    if nodes:
+        check_reported(context, nodes)
+        raise older_release(nodes, _FEATURE)

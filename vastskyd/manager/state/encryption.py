@@ -1,0 +1,44 @@
+"""Answers questions about encrypted volumes, and about the hosts that can have them."""
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId
+
+
+def older_nodes(context: PlanningContext) -> list[NodeId]:
+    """Returns the online nodes and the managers that are not known to support encrypted volumes.
+    An older one would drop the key's id from the records or from its disks."""
+    cluster = context.records.the_cluster()
+    managers = {*cluster.managers, *cluster.new_managers}
+    statuses = ((node, context.node_status[node]) for node in context.records.nodes)
+    return [
+        node
+        for node, status in statuses
+        if not status.knows_encryption and (status.online or (node in managers and status.seen))
+    ]
+
+
+def check_formatted(volume: Volume, what: str) -> None:
+    """Raises ConflictError if a snapshot of the volume would have no LUKS header."""
+    if volume.unformatted:
+        raise ConflictError(
+            f"volume {volume.name} is encrypted and was never attached, so it cannot {what} yet",
+            hint=f"attach it once: `vastskyctl volume attach {volume.name} HEAD`",
+        )
+
+
+def locked_volumes(context: PlanningContext, head: NodeId) -> list[Volume]:
+    """Returns the volumes that the head has or stands by for, and whose keys it lacks."""
+    status, records = context.node_status[head], context.records
+    if not (records.the_cluster().key_id and status.online and status.fresh):
+        return []
+    indexes = records.indexes
+    named = {*indexes.standby_for.get(head, ()), *indexes.attached_on.get(head, ())}
+    locked = (each for id_ in named if not status.has_key_of(each := records.volumes[id_]))
+    return [each for each in locked if head in each.standby or _is_used_on(each, head)]
+
+
+def _is_used_on(volume: Volume, head: NodeId) -> bool:
+    attachment = volume.user_attachment()
+    return attachment is not None and attachment.head == head and not volume.restoring
