@@ -8,7 +8,7 @@ import { format, number, parseSize, repeatOption } from "./format.js";
 import { dryRun, execute } from "./jobs.js";
 import { DEFAULT_LAYOUT, layoutArguments, layoutFields, layoutOptions } from "./layouts.js";
 import {
-    NAME, headOptions, listHeads, nameError, sizeArgument, sizeField, thinField, volumeRequest,
+    NAME, encryptField, headOptions, listHeads, nameError, sizeArgument, sizeField, thinField, volumeRequest,
 } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
@@ -60,7 +60,7 @@ export async function create() {
     openDialog({
         title: _("Create a share"),
         button: _("Create"),
-        values: { name: "", size: "", address: "", nfs: "", smb: false, head: "", ...DEFAULT_LAYOUT, thin: false },
+        values: { name: "", size: "", address: "", nfs: "", smb: false, head: "", ...DEFAULT_LAYOUT, thin: false, encrypt: false },
         intro: () => h("p", null, _("Creates a volume with an ext4 file system, and serves it over NFS, SMB or both.")),
         fields: values => [
             { name: "name", label: _("Name"), error: nameError(values.name) },
@@ -69,15 +69,16 @@ export async function create() {
             automaticHeadField(heads),
             ...layoutFields(values, { isNew: true }),
             thinField(),
+            encryptField(),
         ],
         valid: values => NAME.test(values.name) && parseSize(values.size) > 0 && isAccessValid(values),
-        request: ({ name, size, address, nfs, smb, head, thin, ...layout }) => ({
+        request: ({ name, size, address, nfs, smb, head, thin, encrypt, ...layout }) => ({
             object: ROOT, member: "CreateShare", signature: "sts", values: [name, parseSize(size), address.trim()],
-            options: api.compact({ nfs: parseNfs(nfs), smb, head, ...layoutOptions(layout), thin }),
+            options: api.compact({ nfs: parseNfs(nfs), smb, head, ...layoutOptions(layout), thin, encrypt }),
         }),
-        command: ({ name, size, thin, ...others }) => [
+        command: ({ name, size, thin, encrypt, ...others }) => [
             "share", "create", name || "NAME", sizeArgument(size), ...accessArguments(others),
-            ...layoutArguments(others), ...(thin ? ["--thin"] : []),
+            ...layoutArguments(others), ...(thin ? ["--thin"] : []), ...(encrypt ? ["--encrypt"] : []),
         ],
         success: ({ name }) => format(_("Created share $0"), name),
         goTo: ({ name }) => ["shares", name],

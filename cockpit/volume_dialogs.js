@@ -31,6 +31,11 @@ export const thinField = () => ({
     help: _("Allocates part of the size now, and more as data is written. Writes block if the disks fill up."),
 });
 
+export const encryptField = () => ({
+    name: "encrypt", label: _("Encrypt at rest"), kind: "checkbox",
+    help: _("Uses the cluster key, which each head must have loaded. This cannot be changed later."),
+});
+
 /** Whether the volume's host mounts it, for services or as a share. */
 export const isMounted = volume => Boolean(volume.service?.mount_point);
 
@@ -40,19 +45,20 @@ export const volumeRequest = (volume, member, signature = "", values = [], optio
 
 export function create() {
     const valid = values => NAME.test(values.name) && parseSize(values.size) > 0;
-    const request = ({ name, size, thin, ...layout }) => ({
+    const request = ({ name, size, thin, encrypt, ...layout }) => ({
         object: ROOT, member: "CreateVolume", signature: "st", values: [name, parseSize(size)],
-        options: api.compact({ ...layoutOptions(layout), thin }),
+        options: api.compact({ ...layoutOptions(layout), thin, encrypt }),
     });
     openDialog({
         title: _("Create a volume"),
         button: _("Create"),
-        values: { name: "", size: "", ...DEFAULT_LAYOUT, thin: false },
+        values: { name: "", size: "", ...DEFAULT_LAYOUT, thin: false, encrypt: false },
         fields: ({ name, size, ...layout }) => [
             { name: "name", label: _("Name"), error: nameError(name), help: _("The device will be /dev/vastsky/NAME.") },
             sizeField(size),
             ...layoutFields(layout, { isNew: true }),
             thinField(),
+            encryptField(),
         ],
         valid,
         request,
@@ -62,8 +68,9 @@ export function create() {
                 await dryRun(request(values));
             return fits;
         },
-        command: ({ name, size, thin, ...layout }) => [
+        command: ({ name, size, thin, encrypt, ...layout }) => [
             "volume", "create", name || "NAME", sizeArgument(size), ...layoutArguments(layout), ...(thin ? ["--thin"] : []),
+            ...(encrypt ? ["--encrypt"] : []),
         ],
         success: ({ name }) => format(_("Created volume $0"), name),
         goTo: ({ name }) => ["volumes", name],

@@ -83,6 +83,7 @@ function spaceProperties(volume) {
         [_("Size"), size(volume.size_bytes), volume.thin && below(_("Thin provisioned"))],
         [_("Allocated"), allocated > 0 && format(_("$0 usable, $1 raw"), size(allocated), size(raw)),
             hasReserve && below(_("Includes a reserve for new writes"))],
+        [_("Encryption"), volume.key_id && format(_("LUKS2, key $0"), volume.key_id)],
         [_("Used by data"), volume.thin && measured(data_bytes)],
         [_("Used by snapshots"), volume.snapshots.length > 0 && measured(snapshot_bytes)],
     ];

@@ -23,6 +23,8 @@ class Cluster(Protocol):
     async def list_changes(self, request: requests.ListChanges) -> views.ChangeList:
         """Lists the changed ranges of a volume that is attached to this host."""
 
+    async def load_key(self, request: requests.LoadKey) -> views.LoadedKey: ...
+
     def local(self) -> views.LocalView:
         """Returns the state of this host, without asking the manager."""
 

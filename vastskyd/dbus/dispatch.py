@@ -191,6 +191,8 @@ class Service:
                 return self._cluster.local()
             case requests.ListChanges():
                 return await self._cluster.list_changes(request)
+            case requests.LoadKey():
+                return await self._cluster.load_key(request)
             case requests.ShowJob():
                 return await self._jobs.show(request)
             case requests.InitCluster():

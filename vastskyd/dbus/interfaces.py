@@ -3,7 +3,7 @@
 The service, introspection, signals, vastskyctl and the manual page all use these definitions.
 """
 
-from vastskyd.dbus import backup_methods, share_methods, store_methods
+from vastskyd.dbus import backup_methods, key_methods, share_methods, store_methods
 from vastskyd.dbus.interface_types import Interface, Method, Property, Signal
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef
 from vastskyd.dbus.polkit_actions import Action
@@ -118,6 +118,7 @@ MANAGER = Interface(
         *share_methods.MANAGER_METHODS,
         *backup_methods.MANAGER_METHODS,
         *store_methods.MANAGER_METHODS,
+        *key_methods.MANAGER_METHODS,
         Method(
             "CreateToken", requests.CreateToken,
             "Creates a token with which hosts can join until it expires.",
@@ -475,6 +476,7 @@ VOLUME = Interface(
         Property("Cache", "cache"),
         Property("Initiators", "initiators"),
         Property("Thin", "thin"),
+        Property("KeyId", "key_id"),
         Property("Snapshots", "snapshots"),
         Property("SpaceBytes", "space_bytes"),
         Property("SpaceUsedBytes", "space_used_bytes"),

@@ -11,8 +11,9 @@ import struct
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
+from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES
 from vastskyd.model.errors import BusyError, DeniedError, DeviceError
-from vastskyd.model.units import MIB
+from vastskyd.model.units import MIB, align_up
 from vastskyd.stream.format import Part, is_zeros
 
 _BLKDISCARD = 0x1277
@@ -46,15 +47,24 @@ class VolumeWriter:
     """Applies a stream's parts to a device.
 
     Ranges absent from the stream are preserved if `incremental`, and zeroed otherwise. `discard`
-    frees zeroed ranges on a thin volume. `show` receives the current offset.
+    frees zeroed ranges on a thin volume. `show` receives the current offset. With
+    `unwritten_gaps`, absent ranges may have any content, and are only discarded if possible: zeros
+    would fill an encrypted thin volume.
     """
 
     def __init__(
-        self, fd: int, *, incremental: bool, discard: bool, show: Callable[[int], None]
+        self,
+        fd: int,
+        *,
+        incremental: bool,
+        discard: bool,
+        show: Callable[[int], None],
+        unwritten_gaps: bool = False,
     ) -> None:
         self._fd = fd
         self._incremental = incremental
         self._discard = discard
+        self._unwritten_gaps = unwritten_gaps
         self._show = show
         self._size_bytes = os.lseek(fd, 0, os.SEEK_END)
         self._position = 0
@@ -65,7 +75,7 @@ class VolumeWriter:
     def write(self, part: Part) -> None:
         """Writes a part. Parts must arrive in ascending order."""
         if not self._incremental:
-            self._clear(self._position, part.offset_bytes)
+            self._skip(self._position, part.offset_bytes)
         self._position = part.end_bytes
         kept_bytes = max(0, min(part.end_bytes, len(self._first)) - part.offset_bytes)
         if kept_bytes:
@@ -81,18 +91,32 @@ class VolumeWriter:
     def end(self) -> None:
         """Writes the first MiB and flushes the device."""
         if not self._incremental:
-            self._clear(self._position, self._size_bytes)
+            self._skip(self._position, self._size_bytes)
         os.fsync(self._fd)
         self._put(0, bytes(self._first))
         os.fsync(self._fd)
+
+    def _skip(self, begin: int, end: int) -> None:
+        """Removes the old contents of a range that a full stream omits."""
+        first = align_up(max(begin, len(self._first)), POOL_BLOCK_BYTES)
+        last = end - end % POOL_BLOCK_BYTES
+        if self._unwritten_gaps and first < last and self._try_discard(first, last):
+            self._clear(begin, first)
+            begin = last
+        self._clear(begin, end)
+
+    def _try_discard(self, begin: int, end: int) -> bool:
+        if self._discard and begin < end:
+            with suppress(OSError):
+                fcntl.ioctl(self._fd, _BLKDISCARD, _RANGE.pack(begin, end - begin))
+                return True
+        return False
 
     def _clear(self, begin: int, end: int) -> None:
         """Zeroes the range, except for the first MiB. Discards affect only whole blocks, so the
         range is read back; only non-zero data is overwritten, to avoid allocating space."""
         begin = max(begin, len(self._first))
-        if self._discard and begin < end:
-            with suppress(OSError):
-                fcntl.ioctl(self._fd, _BLKDISCARD, _RANGE.pack(begin, end - begin))
+        self._try_discard(begin, end)
         for offset in range(begin, end, MIB):
             length = min(MIB, end - offset)
             if not is_zeros(os.pread(self._fd, length, offset)):

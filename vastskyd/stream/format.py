@@ -50,13 +50,14 @@ class StreamWriter:
     def __init__(self, write: Callable[[bytes], object], copy: VolumeCopy) -> None:
         self._write = write
         self._checksum = blake2b(digest_size=CHECKSUM_BYTES)
-        self._records_zeros = bool(copy.since)
+        self._records_zeros = bool(copy.since) or copy.decrypted
         self.size_bytes = 0
         self._zeros = (0, 0)  # the pending range of zeros
         self._put(MAGIC)
         members = msgspec.to_builtins(copy)
-        if not copy.sector_bytes:
-            del members["sector_bytes"]
+        for name in ("sector_bytes", "decrypted"):
+            if not members[name]:
+                del members[name]
         head = msgspec.json.encode(members)
         self._part(_HEAD, 0, len(head), head)
 
@@ -86,7 +87,8 @@ class StreamWriter:
         self._zeros = (self._zeros[0], end)
 
     def _end_zeros(self) -> None:
-        """Flushes the pending zeros. A full stream omits them: its gaps are implicitly zeros."""
+        """Flushes the pending zeros. A full stream omits them, since its gaps are implicitly
+        zeros. Those of an encrypted volume were never written, and read as noise."""
         begin, end = self._zeros
         if end > begin and self._records_zeros:
             self._part(_ZEROS, begin, end - begin)

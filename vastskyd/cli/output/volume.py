@@ -82,6 +82,7 @@ def show_volume(view: views.VolumeView) -> None:
             ("Size", f"{format_size(view.size_bytes)}, {_legs(view)}, {view.layout}{thin}"),
             ("Raw size", raw_cell(view)),
             ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
+            ("Encryption", f"LUKS2, key {view.key_id}" if view.key_id else ""),
             ("Created", format_time(view.created_s) if view.created_s else ""),
             ("State", paint(view.state)),
             ("Health", health(view)),

@@ -46,7 +46,8 @@ def extract(
 
     This needs only restic(1), read access to the target, and its password; neither root nor
     vastskyd. URL and the credentials are those of `backup target add`. Without @TIME, the latest
-    backup is extracted. FILE is a sparse raw image.
+    backup is extracted. FILE is a sparse raw image. That of an encrypted volume is a LUKS2
+    container, which cryptsetup(8) opens with the cluster key.
 
     \b
     Examples:

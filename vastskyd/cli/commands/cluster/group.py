@@ -8,6 +8,7 @@ import click
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.cluster.backup import backup, restore
+from vastskyd.cli.commands.cluster.key import key
 from vastskyd.cli.commands.cluster.recover import recover
 from vastskyd.cli.completion import node_names
 from vastskyd.cli.connect import connect
@@ -345,6 +346,7 @@ def _report(host: views.Initialised, as_json: bool, *, dry_run: bool) -> None:
             say(f"warning: {problem}", err=True)
 
 
+cluster.add_command(key)
 cluster.add_command(recover)
 cluster.add_command(backup)
 cluster.add_command(restore)

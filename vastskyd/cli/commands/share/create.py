@@ -69,6 +69,7 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
 @option("--transport", field=requests.CreateVolume.transport, type=choice(Transport),
         default_text="the cluster's")  # fmt: skip
 @option("--thin", field=requests.CreateShare.thin, is_flag=True)
+@option("--encrypt", field=requests.CreateShare.encrypt, is_flag=True)
 @change_options
 @no_wait_option
 @json_option
@@ -79,6 +80,7 @@ def create(
     shape: Shape,
     transport: str | None,
     thin: bool,
+    encrypt: bool,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
@@ -103,6 +105,7 @@ def create(
         size_bytes=size,
         transport=Transport(transport) if transport else None,
         thin=thin,
+        encrypt=encrypt,
         **shape,
         **settings,
     )

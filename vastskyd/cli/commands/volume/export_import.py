@@ -12,6 +12,7 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.options import json_option, not_empty, option, yes_option
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.simulation import refuse_in_simulation
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import format_size
 
 file_argument = click.argument(
@@ -24,8 +25,10 @@ file_argument = click.argument(
 @file_argument
 @option("--since", default="", metavar="SNAPSHOT", shell_complete=snapshots_of_argument,
         help="Export only the changes since this earlier snapshot (incremental).")  # fmt: skip
+@option("--decrypt", is_flag=True,
+        help="Export an encrypted volume. The stream is not encrypted.")  # fmt: skip
 @json_option
-def export(name: str, file: str, since: str, as_json: bool) -> None:
+def export(name: str, file: str, since: str, decrypt: bool, as_json: bool) -> None:
     """Export a snapshot to a file or to standard output (-).
 
     Run this as root on the volume's head. The stream is checksummed, and omits unwritten and zero
@@ -53,6 +56,11 @@ def export(name: str, file: str, since: str, as_json: bool) -> None:
     with connect() as client:
         volume_here(client, split_name(name)[0])
         copy = describe(client, name, since)
+        if copy.decrypted and not decrypt:
+            raise ConflictError(
+                f"volume {copy.volume} is encrypted, and the stream would contain its plaintext",
+                hint="add --decrypt, and protect the stream; backups hold ciphertext instead",
+            )
         with new_file(file) as output, snapshot_device(client, name) as device:
             size_bytes = export_stream(client, copy, device, output)
     if as_json:

@@ -36,6 +36,7 @@ def describe(client: "Client", name: str, since: str) -> views.VolumeCopy:
             f"{volume}@{since} is larger than {name}, and a volume cannot shrink",
             hint="omit --since for a full export",
         )
+    view = ask_volume(client, volume)
     return views.VolumeCopy(
         volume=volume,
         snapshot=snapshot.name,
@@ -44,7 +45,8 @@ def describe(client: "Client", name: str, since: str) -> views.VolumeCopy:
         content=snapshot.content,
         since=since,
         since_content="" if base is None else base.content,
-        sector_bytes=ask_volume(client, volume).sector_bytes,
+        sector_bytes=view.sector_bytes,
+        decrypted=bool(view.key_id),
     )
 
 

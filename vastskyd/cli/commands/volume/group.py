@@ -210,6 +210,7 @@ class WithSize(click.Command):
 @option("--cache", field=requests.CreateVolume.cache, type=choice(CacheMode),
         default_text="the cluster's")  # fmt: skip
 @option("--thin", field=requests.CreateVolume.thin, is_flag=True)
+@option("--encrypt", field=requests.CreateVolume.encrypt, is_flag=True)
 @option("--attach", is_flag=True, help="Attach the new volume to this host.")
 @change_options
 @no_wait_option
@@ -222,6 +223,7 @@ def create(
     transport: str | None,
     cache: str | None,
     thin: bool,
+    encrypt: bool,
     attach: bool,
     options: RequestOptions,
     no_wait: bool,
@@ -238,6 +240,7 @@ def create(
       vastskyctl volume create archive 3T --layout raid5 --legs 4
       vastskyctl volume create mail 50G --standby head1 --standby head2
       vastskyctl volume create scratch 1T --thin
+      vastskyctl volume create payroll 20G --encrypt
 
     With --json: Job; JobList with --attach.
     \f
@@ -259,6 +262,7 @@ def create(
         transport=Transport(transport) if transport else None,
         cache=CacheMode(cache) if cache else None,
         thin=thin,
+        encrypt=encrypt,
         **shape,
     )
     with connect() as client:

@@ -49,6 +49,8 @@ def import_stream(
     snapshot = requests.CreateSnapshot(volume=view.id, name=copy.snapshot, content=copy.content)
     _check_target(client, view, copy, snapshot if create_snapshot else None)
     _warn_of_sector_size(view, copy)
+    if copy.decrypted and not view.key_id:
+        say(f"warning: {copy.volume} is encrypted, and {view.name} is not", err=True)
     with open_exclusive(volume_device(view.name), view.name) as fd:
         if copy.since:
             _check_base(client, view, copy)
@@ -154,8 +156,11 @@ def _warn_on_failure(view: views.VolumeView, copy: views.VolumeCopy) -> Iterator
 def _write(fd: int, reader: StreamReader, view: views.VolumeView) -> None:
     incremental = bool(reader.copy.since)
     discard = view.thin or bool(view.snapshots)
+    unwritten = reader.copy.decrypted and bool(view.key_id)
     with show_progress(f"import {view.name}", view.size_bytes) as show:
-        writer = VolumeWriter(fd, incremental=incremental, discard=discard, show=show)
+        writer = VolumeWriter(
+            fd, incremental=incremental, discard=discard, show=show, unwritten_gaps=unwritten
+        )
         for part in reader.parts():
             writer.write(part)
         writer.end()
