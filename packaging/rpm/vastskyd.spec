@@ -29,6 +29,7 @@ Requires:       util-linux-core
 Requires:       vastsky-client = %{version}-%{release}
 Recommends:     polkit
 Recommends:     python3dist(pyfuse3)
+Recommends:     cryptsetup >= 2.4
 Recommends:     restic >= 0.18
 Recommends:     smartmontools
 Suggests:       etcd
