@@ -18,7 +18,7 @@ PACKAGE_NAMES = """
     netcat-openbsd less busybox-static lvm2 multipath-tools kpartx udisks2 fdisk
     thin-provisioning-tools cockpit-ws cockpit-bridge cockpit-system
     dbus-user-session sudo etcd-server python3-jeepney
-    nfs-kernel-server samba smbclient cifs-utils restic python3-pyfuse3 fuse3
+    nfs-kernel-server samba smbclient cifs-utils restic python3-pyfuse3 fuse3 cryptsetup-bin
 """
 PACKAGES = PACKAGE_NAMES.split()
 
