@@ -43,6 +43,10 @@ AREAS = {
         "kernel[thin] /test_snapshots_ /test_thin_ /test_clones_ /test_exports_ /test_database_"
         " /test_matrix_change_",
     ),
+    "encryption": Area(
+        "crypt.py encryption.py luks.py key_files.py /keys.py /key.py",
+        "kernel[thin] /test_at_rest_",
+    ),
     "transports": Area(
         "vastskyd/transports/ connections.py vastsky-export@ volume_server.py serving.py",
         "kernel[transports] /test_transports_ /test_serve_ /test_fio_ /test_matrix_network_",

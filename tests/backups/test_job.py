@@ -190,3 +190,11 @@ def test_known_folder_that_is_not_mounted_stays_empty(programs, tmp_path: Path) 
     volume = Volume(tmp_path)
     assert run(volume, Operation.OPEN, existing=True).error_code == "NotFound"
     assert not volume.folder.exists()
+
+
+@pytest.mark.parametrize(("key_id", "error_code"), [("1" * 16, ""), ("../tls", "Damaged")])
+def test_backup_names_its_key(volume: Volume, key_id: str, error_code: str) -> None:
+    encrypted = msgspec.structs.replace(described(volume), key_id=key_id)
+    back_up(volume, 1, b"ciphertext", volume=encrypted)
+    found = run(volume, Operation.FIND, selector="data")
+    assert (found.error_code, found.volume) == (error_code, None if error_code else encrypted)

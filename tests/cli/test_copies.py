@@ -1,6 +1,7 @@
 """Tests `vastskyctl volume changes`, `export` and `import` with files in place of devices."""
 
 import os
+import struct
 from collections.abc import Callable
 from pathlib import Path
 
@@ -227,3 +228,41 @@ def test_import_warns_of_another_sector_size(
     assert done.exit_code == 0, done.output
     assert (f"--sector-size {source}" in " ".join(done.stderr.split())) is warns
     assert device("restored").read_bytes() == content(1) + bytes(MIB)
+
+
+def test_encrypted_volume_is_exported_only_on_request(
+    run: Run, cluster: FakeCluster, device: Device
+) -> None:
+    cluster.volumes = (msgspec.structs.replace(DATA, key_id="1" * 16), RESTORED)
+    export = ("volume", "export", "data@monday", str(device("full")))
+    assert "add --decrypt" in run(*export).stderr
+    assert not device("full").exists()
+    assert run(*export, "--decrypt").exit_code == 0
+    done = run("volume", "import", "restored", str(device("full")))
+    assert "data is encrypted, and restored is not" in done.stderr
+    assert device("restored").read_bytes() == content(1) + bytes(MIB)
+
+
+@pytest.mark.parametrize("from_encrypted", [True, False])
+def test_import_into_an_encrypted_thin_volume_writes_only_real_zeros(
+    run: Run,
+    cluster: FakeCluster,
+    device: Device,
+    monkeypatch: pytest.MonkeyPatch,
+    from_encrypted: bool,
+) -> None:
+    """The source never wrote its last MiB. Only an unencrypted one reads as zeros there."""
+
+    def discard(fd: int, _: int, where: bytes) -> None:
+        offset, length = struct.unpack("=QQ", where)
+        os.pwrite(fd, b"?" * length, offset)
+
+    source = msgspec.structs.replace(DATA, key_id="1" * 16 * from_encrypted)
+    cluster.volumes = (source, msgspec.structs.replace(RESTORED, key_id="1" * 16, thin=True))
+    cluster.ranges = (part(0, 3 * MIB),)
+    run("volume", "export", "data@monday", str(device("full")), "--decrypt")
+    device("restored").write_bytes(b"\3" * (SIZE + MIB))
+    monkeypatch.setattr("vastskyd.stream.device_writer.fcntl.ioctl", discard)
+    assert run("volume", "import", "restored", str(device("full")), "--yes").exit_code == 0
+    rest = (b"?" if from_encrypted else b"\0") * 2 * MIB
+    assert device("restored").read_bytes() == content(1)[: 3 * MIB] + rest

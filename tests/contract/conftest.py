@@ -23,6 +23,7 @@ _SUITES = (
     "test_mirror.py",
     "test_copying.py",
     "test_thin_pools.py",
+    "test_crypt.py",
     "test_md.py",
     "test_md_resize.py",
     "test_md_parity.py",

@@ -9,6 +9,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -16,6 +17,7 @@ from pathlib import Path
 from tests.contract.world import Served
 from vastskyd.kernel.call_client import CallClient, Calls
 from vastskyd.kernel.call_worker import start
+from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.kernel.md import mdadm
 from vastskyd.kernel.subprocesses import run
 from vastskyd.model.cluster.records import Encryption, Transport
@@ -23,6 +25,7 @@ from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.node.kernel import HostKernel
+from vastskyd.peers import private_files
 from vastskyd.transports.iscsi import configfs as iscsi_targets
 from vastskyd.transports.kernel_target import KernelTarget
 from vastskyd.transports.nvme import configfs as nvme_targets
@@ -66,7 +69,8 @@ class Process:
 
 class LabWorld:
     def __init__(self, calls: Calls) -> None:
-        self.kernel = HostKernel(calls, TLS / "client", NodeId("head1"))
+        keys = KeyFiles(Path(tempfile.mkdtemp(dir="/run")), private_files.write)
+        self.kernel = HostKernel(calls, TLS / "client", NodeId("head1"), keys)
         self.disks = LinuxDisks(calls)
         self.smart = LinuxSmart()
         self.targets = {

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.contract import test_crypt
 from tests.contract.lab_world import aside
 from tests.contract.test_thin_pools import NAME as POOL
 from tests.contract.test_thin_pools import SIZE, WHOLE, make_pooled
@@ -50,3 +51,12 @@ async def test_discards_free_space_in_the_thin_pool(world: World) -> None:
     assert status.used_bytes == SIZE - 2 * MIB
     assert not any(await pooled.read(device, 1))
     assert any(await world.read(pooled.disks[0], MIB, len(WHOLE)))  # it stays on the legs
+
+
+async def test_encrypted_volume_passes_discards_only_to_a_pool(world: World) -> None:
+    legs, table = await test_crypt.make_cipher(world)
+    device = await test_crypt.unlocked(world, table)
+    assert largest_discard(device) == 0
+    await test_crypt.pooled(world, legs, table)
+    await aside(f"blkdiscard --offset {MIB} --length {2 * MIB} {device}")
+    assert (await legs.pools.pool_status(POOL)).used_bytes == SIZE - 2 * MIB

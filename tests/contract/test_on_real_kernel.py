@@ -46,7 +46,7 @@ SUITES = {
     ),
     "thin": (
         "contract/test_thin_pools.py",
-        "contract/test_full_pools.py",
+        "contract/test_full_pools.py contract/test_crypt.py",
         "contract/test_frozen_volumes.py contract/test_discards.py",
     ),
     "transports": (

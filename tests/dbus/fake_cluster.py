@@ -13,6 +13,7 @@ from vastskyd.model.api.paging import page
 from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.keys import id_of_key, make_key
 from vastskyd.model.cluster.records import (
     AttachmentState,
     Encryption,
@@ -130,6 +131,7 @@ SNAPSHOTS = (
     views.SnapshotView(name="20231115-221320", size_bytes=4 * GIB, made_s=1.7e9 + 86400,
                        automatic=True, device="", number=2, content=f"{24 * '1'}.2"),
 )  # fmt: skip
+KEY = make_key("1" * 64)
 CHANGES = (
     views.ChangedRange(offset_bytes=0, length_bytes=262144),
     views.ChangedRange(offset_bytes=GIB, length_bytes=3 * 262144),
@@ -364,6 +366,7 @@ class FakeCluster:
             requests.RenameVolume: requests.Done,
             requests.SetCopiesApart: requests.Done,
             requests.SetClusterCache: requests.Done,
+            requests.SetKey: requests.Done,
             requests.SetClusterTransport: requests.Done,
             requests.ServeVolume: lambda: SERVED,
             requests.ServeMount: requests.Done,
@@ -410,6 +413,10 @@ class FakeCluster:
     async def join(self, request: requests.JoinCluster) -> views.Initialised:
         self.asked.append(request)
         return JOIN
+
+    async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
+        self.asked.append(request)
+        return views.LoadedKey(key_id=id_of_key(KEY), node=NodeId("m1"))
 
     async def list_changes(self, request: requests.ListChanges) -> views.ChangeList:
         self.asked.append(request)

@@ -99,6 +99,8 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "CreateToken", "asa{sv}", [["head"], {}], "manage-nodes", {}),
     (ROOT, "SetCopiesApart", "sa{sv}", ["host", {}], "change-cluster", {}),
     (ROOT, "SetTransport", "sa{sv}", ["nbd", {}], "change-cluster", {}),
+    (ROOT, "SetKey", "sa{sv}", ["1" * 16, {}], "manage-cluster", {}),
+    (ROOT, "LoadKey", "sa{sv}", ["key", {}], "manage-cluster", {}),
     (ROOT, "SetDefaultCache", "sa{sv}", ["write-back", {}], "change-cluster", {}),
     (ROOT, "RenewCa", "a{sv}", [{}], "manage-cluster", {}),
     (ROOT, "SetManagers", "asa{sv}", [["m1"], {}], "manage-cluster", {}),

@@ -14,14 +14,19 @@ from vastskyd.model.api.requests import CreateVolume, ExplainPlacement, ScrubVol
 from vastskyd.model.api.views import JobList, VolumeList
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.parity import Parity
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import Encryption, Layout
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord, ExtentRecordState
 from vastskyd.model.protocol.levels import LEVEL, OLDEST, adapt, adapt_request
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState, DiskDescribed
 from vastskyd.model.record import Record
-from vastskyd.model.state.desired_state import NodeDesiredState
+from vastskyd.model.state.desired_state import (
+    CryptSpec,
+    HeadDesiredState,
+    NodeDesiredState,
+    VolumeSpec,
+)
 from vastskyd.model.state.reported_state import NodeReportedState
 
 RELEASED = {version: sample(version, "records") for version in RELEASES}
@@ -217,3 +222,26 @@ def test_later_options_are_not_sent_to_level_1_peers() -> None:
     assert adapt_request(Request(thin=True), 1) == {"thin": True}
     with pytest.raises(ConflictError, match="does not support 'force'"):
         adapt_request(Request(force=True), 1)
+
+
+@pytest.mark.parametrize("level", [OLDEST, 1, LEVEL])
+def test_older_head_does_not_expose_an_encrypted_volume(level: int) -> None:
+    plain = VolumeSpec(
+        id=VolumeId("v"), name="v", size_bytes=1, copies=1, layout=Layout.LINEAR, epoch=1,
+        attached=True, encryption=Encryption.TLS, segments=(),
+    )  # fmt: skip
+    encrypted = msgspec.structs.replace(plain, crypt=CryptSpec(key_id="1" * 16))
+    desired = NodeDesiredState(revision=1, head=HeadDesiredState(volumes=(plain, encrypted)))
+    sent = msgspec.to_builtins(adapt_request(ApplyDesiredState(desired=desired), level))
+    volumes = msgspec.convert(sent, ApplyDesiredState).desired.head.volumes
+    assert [each.exposed for each in volumes] == [True, level == LEVEL]
+
+
+@pytest.mark.parametrize("level", [OLDEST, 1])
+def test_older_manager_cannot_rebuild_an_encrypted_volume(level: int) -> None:
+    extent = ExtentRecord(
+        id=ExtentId("e"), offset_bytes=0, length_bytes=1, volume=VolumeId("v"), segment=0,
+        state=ExtentRecordState.READY, key_id="1" * 16,
+    )  # fmt: skip
+    with pytest.raises(ConflictError, match="does not support 'encrypted volumes'"):
+        adapt(extent, level)

@@ -12,11 +12,14 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+import msgspec
+
 from tests.sim.refusals import is_documented
 from tests.sim.snapshots import Snapshots
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.keys import id_of_key, make_key
 from vastskyd.model.cluster.records import (
     AttachmentState,
     CacheMode,
@@ -57,6 +60,7 @@ SMART_INTERVAL_S = 30.0
 TUNING = Tuning(LEG_TIMEOUT_S, SMART_INTERVAL_S)
 ASK_AGAIN_S = 0.5
 JOB_WAIT_S = 5.0
+KEY = make_key("1" * 64)
 
 POLICY = Policy(
     rebuild_delay_s=REBUILD_DELAY_S,
@@ -127,11 +131,13 @@ class SimCluster(DaemonCluster):
     """`shape` says which hosts there are, `racks` where. Their daemons start at once. Volumes with
     more than one copy get the `layout`. `changes`: how often the administrator of a random run asks
     for another layout or number of copies, and `with_parity`: whether mostly for raid5 or raid6.
-    With `write_back`, that is the default of volumes, and programs flush each write."""
+    With `write_back`, that is the default of volumes, and programs flush each write.
+    With `encrypted`, all heads have the key, and all new volumes and shares use it."""
 
     layout = Layout.RAID1
     changes = 0.15
     with_parity = False
+    encrypted = False
     write_back = False
 
     def __init__(
@@ -165,6 +171,7 @@ class SimCluster(DaemonCluster):
     async def join(self, name: str, *roles: Role, disks: int = 0, disk_bytes: int) -> None:
         """One host more, let in by a token, and its disks enrolled."""
         host = self.world.add_host(name, *roles, disks=disks, disk_bytes=disk_bytes)
+        host.key_ids.update([id_of_key(KEY)] if self.encrypted and Role.HEAD in roles else [])
         made: requests.Token = await self.ask(requests.CreateToken(roles=roles))
         manager = self.members[self.manager].manager
         if manager is None:
@@ -194,6 +201,8 @@ class SimCluster(DaemonCluster):
     async def ask(self, request: Record, by: str = "") -> Any:
         """The answer of a live daemon, of `by` if that is given; tries until the manager answers.
         Errors are raised, but for its being away."""
+        if self.encrypted and isinstance(request, requests.CreateVolume | requests.CreateShare):
+            request = msgspec.structs.replace(request, encrypt=True)
         while True:
             answer = await self._ask_once(request, by)
             if answer is not None:
@@ -312,8 +321,14 @@ class SimCluster(DaemonCluster):
             for media in host.media
         ]
         await asyncio.gather(*(self._enrol(request) for request in changes))
+        for head in self.heads if self.encrypted else ():
+            await self.load_key(head)
         if self.write_back:
             await self.ask(requests.SetClusterCache(cache=CacheMode.WRITE_BACK))
+
+    async def load_key(self, head: str, key: str = KEY) -> None:
+        load = self.members[head].load_key(requests.LoadKey(key=key))
+        await self.world.daemons[head].door.spawn(load)
 
     async def _enrol(self, request: requests.EnrolDisk) -> None:
         while True:
@@ -562,7 +577,7 @@ class Checker:
         return any(
             isinstance(block, DmBlock)
             and block.dm_name == dm_name
-            and isinstance(block.table, ThinTable)
+            and isinstance(block.base.table, ThinTable)
             for block in blocks.values()
         )
 

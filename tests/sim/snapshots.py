@@ -12,6 +12,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.device_names import snapshot_dm_name
 from vastskyd.simulator.kernel.blocks import Bio, Op
+from vastskyd.simulator.kernel.cipher import UNWRITTEN
 from vastskyd.simulator.kernel.dm import DmBlock
 
 if TYPE_CHECKING:
@@ -100,7 +101,7 @@ class Snapshots:
         host = self.cluster.world.hosts[head]
         value = await host.user_io(self.block(head, volume, name), Bio(Op.READ, number))
         assert isinstance(value, int)
-        return value
+        return 0 if value == UNWRITTEN else value
 
     def block(self, head: str, volume: str, name: str) -> DmBlock:
         """Returns the snapshot's device."""

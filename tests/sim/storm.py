@@ -281,7 +281,7 @@ class Storm:
     def _grains(self, name: str) -> int:
         """How many places the volume has now."""
         volumes = self.cluster.state().volumes.values()
-        return next((v.size_bytes // MIB for v in volumes if v.name == name), GRAINS)
+        return next((v.usable_bytes // MIB for v in volumes if v.name == name), GRAINS)
 
     def _idle(self) -> bool:
         jobs = self.cluster.state().jobs.values()

@@ -43,6 +43,7 @@ DEFAULT_SAMPLE = {
     "two-hosts-thin/host-down/maintain-head": WAITS,
     "two-hosts-thin/in-maintenance/empty-head": WAITS,
     "two-hosts-16t/growing/transport": DONE,
+    "two-hosts-encrypted/mounted/snapshot": DONE,
     "three-hosts/snapshotting/grow": REFUSED,
     "three-hosts/changing-managers/snapshot": None,
     "three-hosts/in-maintenance/managers": REFUSED,
@@ -61,6 +62,7 @@ DEFAULT_SAMPLE = {
 LONG_SAMPLE = {
     "three-hosts-two-copies/with-snapshot/to-parity": DONE,
     "two-hosts-write-back-16t/healthy/maintain-peer": DONE,
+    "two-hosts-encrypted-16t/healthy/grow": DONE,
     "three-hosts-raid5/host-down/maintain-peer": WAITS,
     "four-hosts-raid5-thin/widening/widen": DONE,
     "four-hosts-raid5-16t/healthy/narrow": DONE,

@@ -54,6 +54,18 @@ def test_random_faults_with_parity(mode: str, seed: int) -> None:
 
 
 @pytest.mark.parametrize(
+    "mode", long_except([mode for mode in STORMS if mode.startswith("crypt-")], "crypt-storm")
+)
+@pytest.mark.parametrize("seed", long_except(range(1, 4), 1))
+def test_random_faults_with_encryption(mode: str, seed: int) -> None:
+    try:
+        STORMS[mode](seed, None)
+    except Exception as error:
+        said = f"seed {seed} (python -m tests.sim --mode {mode} --only {seed}): {error}"
+        raise AssertionError(said) from error
+
+
+@pytest.mark.parametrize(
     "mode", long_except([mode for mode in STORMS if mode.startswith("cache-")], "cache-storm")
 )
 @pytest.mark.parametrize("seed", long_except(range(1, 7), 1))

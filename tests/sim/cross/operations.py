@@ -5,6 +5,7 @@ import math
 
 from tests.sim import backups, stores
 from tests.sim.cross.scenario import IQN, SETTLE_S, Scenario, Setup
+from tests.sim.encryption import contents_of
 from tests.sim.invariants import possible_values
 from tests.sim.shares import add_user, new_share, served
 from tests.sim.snapshots import Contents
@@ -87,8 +88,9 @@ class Snapshot(Operation):
 
 def _expect_snapshot(scenario: Scenario, name: str, asked_s: float) -> None:
     """Records that the snapshot has what the volume had at some time since `asked_s`."""
-    pool = scenario.cluster.state_of(scenario.name).pool
-    count = next(each.size_bytes for each in pool.snapshots if each.name == name) // MIB
+    volume = scenario.cluster.state_of(scenario.name)
+    size_bytes = next(each.size_bytes for each in volume.pool.snapshots if each.name == name)
+    count = (size_bytes - volume.header_bytes) // MIB
     possible = {n: values for n, values in _possible(scenario, asked_s).items() if n < count}
     least = {place: min(values) for place, values in possible.items()}
     most = {place: max(values) for place, values in possible.items()}
@@ -147,7 +149,7 @@ class Clone(Operation):
 
     async def start(self) -> Job:
         self._name = f"c{self.scenario.rng.randrange(10**6)}"
-        self._size_bytes = self.cluster.state_of(self.scenario.name).size_bytes
+        self._size_bytes = self.cluster.state_of(self.scenario.name).usable_bytes
         request = requests.CloneVolume(volume=self.scenario.name, name=self._name)
         return await self.cluster.start_job(request)
 
@@ -172,14 +174,15 @@ class BackUp(Operation):
 
     async def start(self) -> Job:
         request = requests.CreateBackup(volume=self.scenario.name, target=self._name)
-        self._size_bytes = self.cluster.state_of(self.scenario.name).size_bytes
+        self._size_bytes = self.cluster.state_of(self.scenario.name).usable_bytes
         return await self.cluster.start_job(request)
 
     async def completed(self, job: Job | None) -> None:
         (backup,) = self._target.backups
+        grains = contents_of(backup)
         for place, values in _possible(self.scenario, self.asked_s).items():
             if place < self._size_bytes // MIB:
-                assert backup.grains.get(place, 0) in values, f"grain {place} of the backup"
+                assert grains.get(place, 0) in values, f"grain {place} of the backup"
 
 
 class Restore(BackUp):
@@ -195,7 +198,7 @@ class Restore(BackUp):
         return await self.cluster.start_job(request)
 
     async def completed(self, job: Job | None) -> None:
-        for place, value in self._target.backups[0].grains.items():
+        for place, value in contents_of(self._target.backups[0]).items():
             self.scenario.checker.grain("restored", place).acked = value
         await self.cluster.attach("restored", await self.scenario.device_host())
         await self.scenario.read_back("restored")

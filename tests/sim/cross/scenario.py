@@ -36,6 +36,7 @@ class Setup:
     managers: int = 1
     layout: Layout = Layout.RAID1
     thin: bool = False
+    encrypted: bool = False
     write_back: bool = False
     size_bytes: int = 48 * MIB
     disks: int = 1
@@ -71,6 +72,7 @@ class Setup:
             encryption=Encryption.NONE,  # the other transports need that
             **options,
         )
+        cluster.encrypted = self.encrypted
         cluster.write_back = self.write_back
         return cluster
 
@@ -84,6 +86,10 @@ SETUPS = {
     "two-hosts-mirror": Setup(hosts=2, copies=2, layout=Layout.MIRROR),
     "two-hosts-thin": Setup(hosts=2, copies=2, thin=True),
     "two-hosts-16t": Setup(hosts=2, copies=2, size_bytes=16 * TIB),
+    "two-hosts-encrypted": Setup(hosts=2, copies=2, encrypted=True),
+    "two-hosts-encrypted-16t": Setup(
+        2, 2, encrypted=True, size_bytes=16 * TIB, only=("grow", "snapshot", "clone")
+    ),
     "three-hosts": Setup(hosts=3, copies=3),
     "three-hosts-two-copies": Setup(hosts=3, copies=2),
     "three-managers": Setup(hosts=3, copies=3, managers=3),
@@ -283,7 +289,7 @@ class Scenario:
         legs = [leg for segment in volume.active_segments() for leg in segment.legs]
         view = await cluster.volume(self.name)
         return (
-            (volume.size_bytes, volume.layout) == (expected.size_bytes, expected.layout)
+            (view.size_bytes, volume.layout) == (expected.size_bytes, expected.layout)
             and all(len(segment.in_sync()) == expected.copies for segment in volume.segments)
             and all(len(journal.in_sync()) == journal.copies for journal in volume.journals)
             and len(volume.journals) == sum(bool(each.parity) for each in volume.segments)
