@@ -244,6 +244,8 @@ def largest(extents: int) -> DiskDescription:
                 map_bytes=2**64 - 1,
                 pool=Pool(device=2**24 - 1, last=2**24 - 1, mapped=True),
                 sector_bytes=2**16,
+                key_id="k" * 16,
+                unformatted=True,
                 segment_copies=LEGS_MAX,
                 volume_layout=Layout.RAID6,
             )
