@@ -72,9 +72,9 @@ async def test_one_copy_of_the_metadata_suffices(device: Path, lost: int) -> Non
 
 async def test_header_is_never_replaced(device: Path) -> None:
     await format_device(device)
-    before = device.read_bytes()
+    before = hashlib.sha256(device.read_bytes()).digest()  # pytest would take minutes for a diff
     await format_device(device, OTHER_KEY)
-    assert device.read_bytes() == before
+    assert hashlib.sha256(device.read_bytes()).digest() == before
 
 
 @pytest.mark.parametrize("interrupted", [0, 1])
@@ -100,7 +100,8 @@ async def test_interrupted_format_is_completed(
             await format_device(device)
     await format_device(device)
     volume_key = await luks.unlock(header_of(device), KEY)
-    assert device.read_bytes()[HEADER_BYTES:][:MIB] == luks.encrypted_zeros(volume_key, MIB)
+    has_zeros = device.read_bytes().startswith(luks.encrypted_zeros(volume_key, MIB), HEADER_BYTES)
+    assert has_zeros
 
 
 @pytest.mark.parametrize("sector_bytes", [512, 4096])
