@@ -36,6 +36,11 @@ const guestField = () => ({
     help: _("The host ignores its contents, such as LVM volumes. It needs disks with 512-byte sectors."),
 });
 
+export const encryptField = () => ({
+    name: "encrypt", label: _("Encrypt at rest"), kind: "checkbox",
+    help: _("Uses the cluster key, which each head must have loaded. This cannot be changed later."),
+});
+
 /** Whether the volume's host mounts it, for services or as a share. */
 export const isMounted = volume => Boolean(volume.service?.mount_point);
 
@@ -45,20 +50,21 @@ export const volumeRequest = (volume, member, signature = "", values = [], optio
 
 export function create() {
     const valid = values => NAME.test(values.name) && parseSize(values.size) > 0;
-    const request = ({ name, size, thin, for_guest, ...layout }) => ({
+    const request = ({ name, size, thin, for_guest, encrypt, ...layout }) => ({
         object: ROOT, member: "CreateVolume", signature: "st", values: [name, parseSize(size)],
-        options: api.compact({ ...layoutOptions(layout), thin, for_guest }),
+        options: api.compact({ ...layoutOptions(layout), thin, for_guest, encrypt }),
     });
     openDialog({
         title: _("Create a volume"),
         button: _("Create"),
-        values: { name: "", size: "", ...DEFAULT_LAYOUT, thin: false, for_guest: false },
+        values: { name: "", size: "", ...DEFAULT_LAYOUT, thin: false, for_guest: false, encrypt: false },
         fields: ({ name, size, ...layout }) => [
             { name: "name", label: _("Name"), error: nameError(name), help: _("The device will be /dev/vastsky/NAME.") },
             sizeField(size),
             ...layoutFields(layout, { isNew: true }),
             thinField(),
             guestField(),
+            encryptField(),
         ],
         valid,
         request,
@@ -68,9 +74,10 @@ export function create() {
                 await dryRun(request(values));
             return fits;
         },
-        command: ({ name, size, thin, for_guest, ...layout }) => [
+        command: ({ name, size, thin, for_guest, encrypt, ...layout }) => [
             "volume", "create", name || "NAME", sizeArgument(size), ...layoutArguments(layout), ...(thin ? ["--thin"] : []),
             ...(for_guest ? ["--for-guest"] : []),
+            ...(encrypt ? ["--encrypt"] : []),
         ],
         success: ({ name }) => format(_("Created volume $0"), name),
         goTo: ({ name }) => ["volumes", name],

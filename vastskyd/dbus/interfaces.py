@@ -3,7 +3,7 @@
 The service, introspection, signals, vastskyctl and the manual page all use these definitions.
 """
 
-from vastskyd.dbus import backup_methods, share_methods, store_methods
+from vastskyd.dbus import backup_methods, key_methods, share_methods, store_methods
 from vastskyd.dbus.interface_types import Interface, Method, Property, Signal
 from vastskyd.dbus.job_interface import JOB
 from vastskyd.dbus.object_paths import Kind, ObjectRef
@@ -111,6 +111,7 @@ MANAGER = Interface(
         *share_methods.MANAGER_METHODS,
         *backup_methods.MANAGER_METHODS,
         *store_methods.MANAGER_METHODS,
+        *key_methods.MANAGER_METHODS,
         Method(
             "CreateToken", requests.CreateToken,
             "Creates a token with which hosts can join until it expires.",
@@ -518,6 +519,7 @@ VOLUME = Interface(
         Property("Thin", "thin"),
         Property("Labels", "labels"),
         Property("ForGuest", "for_guest"),
+        Property("KeyId", "key_id"),
         Property("Snapshots", "snapshots"),
         Property("SpaceBytes", "space_bytes"),
         Property("SpaceUsedBytes", "space_used_bytes"),

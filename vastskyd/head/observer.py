@@ -22,6 +22,7 @@ from vastskyd.model.device_names import (
     GUEST_SUFFIX,
     BaseName,
     ChangeName,
+    CipherName,
     CloneExtentName,
     LegName,
     LinkName,
@@ -203,6 +204,7 @@ def _combine(shown: _Shown) -> ObservedDevices:
         _clone_sources(shown.devices),
         snapshot_devices,
         uses=_uses(shown),
+        ciphers=_ciphers(shown.devices),
     )
 
 
@@ -245,7 +247,15 @@ def _clone_sources(devices: tuple[DmDevice, ...]) -> dict[VolumeId, dict[str, in
     return found
 
 
-def _volume(name: VolumeDeviceName, device: DmDevice) -> ObservedVolume:
+def _ciphers(devices: tuple[DmDevice, ...]) -> dict[VolumeId, dict[int | None, ObservedVolume]]:
+    found: dict[VolumeId, dict[int | None, ObservedVolume]] = {}
+    for device in devices:
+        if (name := CipherName.parse(device.uuid)) is not None:
+            found.setdefault(name.volume, {})[name.device] = _volume(name, device)
+    return found
+
+
+def _volume(name: VolumeDeviceName | CipherName, device: DmDevice) -> ObservedVolume:
     return ObservedVolume(
         device.name,
         device.device,
@@ -257,7 +267,7 @@ def _volume(name: VolumeDeviceName, device: DmDevice) -> ObservedVolume:
         below=device.slaves,
         size_bytes=device.size_bytes,
         suspended=device.suspended,
-        for_guest=name.for_guest,
+        for_guest=isinstance(name, VolumeDeviceName) and name.for_guest,
     )
 
 

@@ -10,6 +10,7 @@ import msgspec
 
 from vastskyd.head.connections import retry_pause_s
 from vastskyd.head.planning.actions import DeviceAction, Disconnect, UnmapVolume
+from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.observed import ObservedDevices, ObservedUse, ObservedVolume
 from vastskyd.head.planning.use_actions import CreateUse, PassErrors, RetryLink, SetUpLink
 from vastskyd.head.planning.uses import (
@@ -269,7 +270,8 @@ def _note_problem(work: _Work, name: UseName, raised: Exception) -> None:
 def _explained(plan: UsePlan, work: _Work) -> UseStatus:
     """Returns the status, corrected for the tasks that were running during the observation."""
     status, problem = plan.status, work.problem
-    is_mapping = work.acting is not None and any(isinstance(a, CreateUse) for a in work.actions)
+    creates = any(isinstance(each, CreateUse | MapCrypt) for each in work.actions)
+    is_mapping = work.acting is not None and creates
     if status.condition is UseCondition.GONE and work.tasks():
         status = msgspec.structs.replace(status, condition=UseCondition.DETACHING)
     elif status.condition is UseCondition.ACTIVE and is_mapping:

@@ -135,6 +135,12 @@ class NodeAgent:
         self.reported_problems = None
         self._report_due.set()
 
+    async def store_key(self, key: str) -> None:
+        """Stores the key, and lets the volumes that wait for it continue."""
+        await self._kernel.crypt.store_key(key)
+        self.wake("head")
+        self._report_due.set()
+
     async def route(self, peer: NodeId, request: Record) -> Record:
         match request:
             case peer_requests.ApplyDesiredState() if peer in self._managers.hosts:
@@ -280,6 +286,7 @@ class NodeAgent:
         parts["pools"] = parts["thin_clones"] = parts["mounts"] = True
         parts["shared_volumes"] = parts["disk_classes"] = True
         parts["unzeroed_pools"] = parts["guest_disks"] = True
+        parts["key_ids"] = self._kernel.crypt.key_ids()
         parts["can_manage"] = self._can_manage()
         return self._revision_reported(), parts, self._watchdog.problems()
 

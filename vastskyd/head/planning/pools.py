@@ -14,6 +14,12 @@ from vastskyd.head.planning.actions import (
 )
 from vastskyd.head.planning.clone_extents import byte_range
 from vastskyd.head.planning.clone_sources import before_step, plan_clone_sources, plan_removal
+from vastskyd.head.planning.encryption import (
+    MapCrypt,
+    UnmapCipher,
+    crypt_table,
+    plan_volume_crypt,
+)
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.observed import ObservedPool, ObservedVolume, kernel_name
 from vastskyd.head.planning.pool_actions import (
@@ -32,6 +38,7 @@ from vastskyd.model.cluster.pools import (
 )
 from vastskyd.model.device_names import (
     BaseName,
+    CipherName,
     PoolName,
     SnapshotDeviceName,
     SourceName,
@@ -40,6 +47,7 @@ from vastskyd.model.device_names import (
     volume_dm_name,
 )
 from vastskyd.model.segment_layout import GUARD_BYTES
+from vastskyd.model.state.crypt_state import CryptSpec
 from vastskyd.model.state.desired_state import PoolSpec, SnapshotSpec, VolumeSpec
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.units import align_up
@@ -49,11 +57,14 @@ from vastskyd.ports.thin_pools import PoolStatus, PoolTable
 
 def volume_names(
     spec: VolumeSpec, seen: ObservedVolume | None = None
-) -> tuple[VolumeDeviceName, str]:
-    """Returns the identity and the device-mapper name of the volume's device. One that is `seen`
-    keeps its UUID, even if a rebuild of the manager's database has lost the volume's settings."""
+) -> tuple[VolumeDeviceName | CipherName, str]:
+    """Returns the identity and the device-mapper name of the device that maps the volume's segments
+    or its thin device. One that is `seen` keeps its UUID, even if a rebuild of the manager's
+    database has lost the volume's settings."""
     if spec.shared:
         return (base := BaseName(spec.id, spec.epoch)), base.dm_name()
+    if spec.crypt is not None:
+        return (cipher := CipherName(spec.id, None, spec.epoch)), cipher.dm_name()
     name = VolumeDeviceName(spec.id, spec.epoch, (seen or spec).for_guest)
     return name, volume_dm_name(spec.name)
 
@@ -89,7 +100,7 @@ def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
     on its segments, because it is in use and the pool is not recorded yet."""
     spec, observed = draft.spec, draft.observed
     name, seen = PoolName(spec.id, spec.epoch), observed.pools.get(spec.id)
-    volume = observed.volumes.get(spec.id)
+    volume = observed.base(spec.id)
     is_plain = volume is not None and volume.usable and not _is_on_pool(volume.below, seen)
     if seen is None or not seen.made:
         is_new = PoolStep(number=1, kind=StepKind.CREATE) in pool.steps
@@ -130,7 +141,7 @@ def _free_space(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> list[Device
     spec, steps = draft.spec, _pending_steps(pool, seen)
     creating = [step for step in steps if step.kind is not StepKind.DELETE]
     needed = {step.number for step in creating} | {step.device for step in creating}
-    snapshots = draft.observed.snapshots.get(spec.id, {})
+    snapshots = {*draft.observed.snapshots.get(spec.id, {}), *_ciphers(draft)}
     sources = draft.observed.clone_sources.get(spec.id, {})
     deletions = (
         DeleteThin(seen.name, step.device)
@@ -146,8 +157,8 @@ def _free_space(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> list[Device
 def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
     """Plans the volume's device, the pool's next steps, and then the devices of snapshots. A
     missing volume device is created after the steps, because nobody may write before them."""
-    spec, volume = draft.spec, draft.observed.volumes.get(draft.spec.id)
-    name, dm_name = volume_names(spec, volume)
+    spec, volume = draft.spec, draft.observed.base(draft.spec.id)
+    (name, dm_name), top = volume_names(spec, volume), draft.observed.volumes.get(spec.id)
     steps, size_bytes = _pending_steps(pool, seen), spec.size_bytes
     # A snapshot has the size at its request, so the volume must not grow before it is created.
     is_origin = any(step.kind is StepKind.SNAPSHOT and step.device == pool.device for step in steps)
@@ -162,12 +173,16 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
         volume.suspended or not _is_on_pool(volume.below, seen) or volume.size_bytes != size_bytes
     ):
         draft.actions.append(mapped)
+        if top is not None and not _is_on_pool(volume.below, seen):  # it can pass discards now
+            draft.actions += plan_volume_crypt(spec, draft.observed, reload=True)
+    elif (top is not None or not steps) and (crypt := plan_volume_crypt(spec, draft.observed)):
+        draft.actions += crypt
     elif steps:
-        used = "" if volume is None else volume.dm_name
+        used = "" if top is None else top.dm_name
         draft.actions += _free_space(draft, pool, seen)
-        versions = _deleted_versions(draft, pool)
+        active = _deleted_versions(draft, pool) | _ciphers(draft)
         for step in steps:
-            if step.kind is StepKind.DELETE and step.device in versions:
+            if step.kind is StepKind.DELETE and step.device in active:
                 break
             draft.actions += [*before_step(pool, seen, step), TakeStep(seen.name, step, used)]
     elif spec.exposed and (volume is None or not volume.usable):
@@ -192,10 +207,19 @@ def _deleted_versions(draft: Draft, pool: PoolSpec) -> set[int]:
     return {step.device for step in pool.steps if step.kind is StepKind.DELETE} & there.keys()
 
 
-def _unwanted_snapshots(draft: Draft, pool: PoolSpec) -> list[UnmapSnapshot]:
+def _ciphers(draft: Draft) -> set[int]:
+    """Returns the snapshots that have a cipher device."""
+    return {each for each in draft.observed.ciphers.get(draft.spec.id, {}) if each is not None}
+
+
+def _unwanted_snapshots(draft: Draft, pool: PoolSpec) -> list[DeviceAction]:
     there, wanted = draft.observed.snapshots.get(draft.spec.id, {}), _wanted_snapshots(draft, pool)
     forced = _deleted_versions(draft, pool)
-    return [UnmapSnapshot(there[each], each in forced) for each in sorted(there.keys() - wanted)]
+    unused = sorted(_ciphers(draft) - there.keys() - wanted.keys())
+    return [
+        *(UnmapCipher(draft.observed.ciphers[draft.spec.id][each].dm_name) for each in unused),
+        *(UnmapSnapshot(there[each], each in forced) for each in sorted(there.keys() - wanted)),
+    ]
 
 
 def _plan_snapshots(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
@@ -205,10 +229,24 @@ def _plan_snapshots(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
     for device, snapshot in sorted(_wanted_snapshots(draft, pool).items()):
         dm_name = snapshot_dm_name(f"{spec.name}@{snapshot.name}")
         if device not in there:
-            name = SnapshotDeviceName(spec.id, device, spec.epoch)
-            draft.actions.append(MapSnapshot(name, dm_name, seen.name, snapshot.size_bytes))
+            crypt = None if snapshot == pool.backup else spec.crypt  # backups hold ciphertext
+            draft.actions.append(_map_snapshot(draft, seen.name, snapshot, dm_name, crypt))
         elif there[device] != dm_name:
             draft.actions.append(RenameVolume(there[device], dm_name))
+
+
+def _map_snapshot(
+    draft: Draft, pool: PoolName, snapshot: SnapshotSpec, dm_name: str, crypt: CryptSpec | None
+) -> DeviceAction:
+    """Returns the action that creates the snapshot's lowest missing device."""
+    name = SnapshotDeviceName(pool.volume, snapshot.device, pool.epoch)
+    if crypt is None:
+        return MapSnapshot(name, dm_name, pool, snapshot.size_bytes)
+    below = draft.observed.ciphers.get(pool.volume, {}).get(snapshot.device)
+    if below is None or below.broken_off:
+        cipher = CipherName(pool.volume, snapshot.device, pool.epoch)
+        return MapSnapshot(cipher, cipher.dm_name(), pool, snapshot.size_bytes)
+    return MapCrypt(dm_name, name.dm_uuid(), crypt_table(crypt, below, writable=False))
 
 
 def report_of(draft: Draft) -> PoolReport | None:

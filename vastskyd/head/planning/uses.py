@@ -1,7 +1,8 @@
 """Plans the devices of a shared volume on a host that uses it.
 
-Programs open a linear device, which is stacked on a link. The link has one path: the volume's base
-on its head, and elsewhere a connection to it. While that path fails, the link queues the I/O.
+Programs open a linear or dm-crypt device, which is stacked on a link. The link has one path: the
+volume's base on its head, and elsewhere a connection to it. While that path fails, the link queues
+the I/O.
 """
 
 from collections.abc import Container
@@ -15,6 +16,7 @@ from vastskyd.head.planning.actions import (
     RenameVolume,
     UnmapVolume,
 )
+from vastskyd.head.planning.encryption import MapCrypt, plan_crypt
 from vastskyd.head.planning.observed import (
     ObservedDevices,
     ObservedLink,
@@ -30,9 +32,11 @@ from vastskyd.head.planning.use_actions import (
     RetryLink,
     SetUpLink,
 )
+from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.device_names import PathName, volume_dm_name
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.model.state.use_state import UseCondition, UseSpec, UseStatus
+from vastskyd.ports.crypt import CryptTable
 from vastskyd.ports.transport import LegPath
 
 _Path = LegPath | ObservedVolume
@@ -149,6 +153,11 @@ def _plan_link(
 def _plan_top(spec: UseSpec, seen: ObservedUse, link: ObservedLink) -> list[DeviceAction]:
     top, dm_name = seen.top, volume_dm_name(spec.name)
     for_guest = (top or spec).for_guest
+    if spec.crypt is not None:
+        size_bytes = link.size_bytes - HEADER_BYTES
+        table = CryptTable(link.device, size_bytes, spec.crypt.key_id, discards=spec.discards)
+        wanted = MapCrypt(dm_name, seen.name.dm_uuid(for_guest=for_guest), table)
+        return plan_crypt(spec.crypt, wanted, None if top is None or top.broken_off else top)
     if top is not None and top.dm_name != dm_name:
         return [RenameVolume(top.dm_name, dm_name)]
     if top is None or top.broken_off or not top.usable:
@@ -181,11 +190,12 @@ def _condition(
 def _status(
     spec: UseSpec, seen: ObservedUse, condition: UseCondition, users: tuple[str, ...] = ()
 ) -> UseStatus:
+    size_bytes = 0 if seen.top is None else seen.top.size_bytes
     return UseStatus(
         volume=spec.volume,
         number=spec.number,
         epoch=spec.epoch,
         condition=condition,
-        size_bytes=0 if seen.top is None else seen.top.size_bytes,
+        size_bytes=size_bytes + (HEADER_BYTES if spec.crypt and size_bytes else 0),
         users=users,
     )

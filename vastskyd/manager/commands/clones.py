@@ -21,6 +21,7 @@ from vastskyd.manager.rules.copy_changes import missing_bytes
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.guest_disks import rounded_size
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.new_segments import check_thin_size, place_for
@@ -73,6 +74,7 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     snapshot = get_snapshot(context, source.id, request.snapshot)[2] if request.snapshot else None
     check_pools(context, "a clone")
     check_copied(context, source, "be cloned")
+    check_formatted(source, "be cloned")
     source, pool = ensure_pool(context, source)
     check_steps(source, pool)
     _check_count(source, pool)
@@ -84,8 +86,9 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     space = PoolSpace(0, align_up(clone.size_bytes))
     if is_thin(source) and _supports_thin_clones(context, source):
         if clone.size_bytes > size_bytes:
-            check_pool_size(msgspec.structs.replace(clone, pool=pool), clone.size_bytes)
-            check_thin_size(clone.size_bytes, placement_policy(context, clone.copies, clone.layout))
+            check_pool_size(msgspec.structs.replace(clone, pool=pool), clone.usable_bytes)
+            policy = placement_policy(context, clone.copies, clone.layout, key_id=clone.key_id)
+            check_thin_size(clone.size_bytes, policy)
         space = _thin_space(context, source, pool, clone)
         unzeroed = pool.unzeroed or supports_unzeroed(context, ())
         own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed, block_bytes=pool.block_bytes)
@@ -106,11 +109,13 @@ def _with_options(
     """Returns the clone with its requested size and settings. A larger clone needs nothing else,
     because the device from which it is copied reads as zeros beyond the source's end."""
     for_guest, size_bytes = source.for_guest or request.for_guest, clone.size_bytes
-    if request.size_bytes not in (0, size_bytes):
+    if request.size_bytes not in (0, clone.usable_bytes):
         size_bytes = rounded_size(request.size_bytes, clone.sector_bytes, for_guest=for_guest)
+        size_bytes += clone.header_bytes
     if size_bytes < clone.size_bytes:
+        size = format_unrounded(clone.usable_bytes)
         raise ConflictError(
-            f"the source has {format_unrounded(clone.size_bytes)}, and its clone cannot be smaller",
+            f"the source has {size}, and its clone cannot be smaller",
             hint="specify a larger size, or none",
         )
     if for_guest and not source.for_guest:
@@ -188,6 +193,7 @@ def _new_volume(
         transport=source.transport,
         disk_class=source.disk_class,
         local_copy=source.local_copy,
+        key_id=source.key_id,
         cache=source.cache,
         shared=source.shared,
         auto_legs=source.auto_legs and not copies,

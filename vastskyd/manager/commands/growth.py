@@ -27,8 +27,10 @@ def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
     """
     volume = context.records.volume(request.volume)
     size_bytes = rounded_size(request.size_bytes, volume.sector_bytes, for_guest=volume.for_guest)
+    size_bytes += volume.header_bytes
     coming_bytes = volume.queued_bytes or volume.growing_to_bytes or volume.size_bytes
-    if volume.state is VolumeState.AVAILABLE and coming_bytes in (size_bytes, request.size_bytes):
+    is_repeated = coming_bytes in (size_bytes, request.size_bytes + volume.header_bytes)
+    if volume.state is VolumeState.AVAILABLE and is_repeated:
         return _repeated(context, volume)
     _check(context, volume, size_bytes)
     total_bytes = 0
@@ -43,7 +45,8 @@ def _repeated(context: PlanningContext, volume: Volume) -> Job:
     for job in context.running_jobs(JobKind.GROW, subject=volume.id):
         return job
     job = context.start_job(JobKind.GROW, volume.id, volume.name)
-    context.end_job(job, f"volume {volume.name} has {format_unrounded(volume.size_bytes)} already")
+    size = format_unrounded(volume.usable_bytes)
+    context.end_job(job, f"volume {volume.name} has {size} already")
     return context.records.jobs[job.id]
 
 
@@ -66,13 +69,14 @@ def _check(context: PlanningContext, volume: Volume, size_bytes: int) -> None:
         )
     if size_bytes < volume.size_bytes:
         raise ConflictError(
-            f"volume {volume.name} has {format_unrounded(volume.size_bytes)}, and cannot shrink",
+            f"volume {volume.name} has {format_unrounded(volume.usable_bytes)}, and cannot shrink",
             hint="specify a larger size, or +SIZE to add to the current one",
         )
-    check_pool_size(volume, size_bytes)
+    check_pool_size(volume, size_bytes - volume.header_bytes)
     check_head_release(context, volume, "let it grow")
     if is_thin(volume):
-        check_thin_size(size_bytes, placement_policy(context, volume.copies, volume.layout))
+        policy = placement_policy(context, volume.copies, volume.layout, key_id=volume.key_id)
+        check_thin_size(size_bytes, policy)
 
 
 def check_head_release(context: PlanningContext, volume: Volume, what: str) -> None:

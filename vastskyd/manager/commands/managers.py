@@ -4,6 +4,7 @@ import msgspec
 
 from vastskyd.manager.commands.copies import has_parity_volumes, older_release
 from vastskyd.manager.commands.guest_disks import check_new_managers
+from vastskyd.manager.commands.keys import check_key_managers
 from vastskyd.manager.commands.placement import check_placement_managers
 from vastskyd.manager.commands.service_checks import check_service_managers
 from vastskyd.manager.commands.uses import check_releases
@@ -55,6 +56,7 @@ def _check_features(context: PlanningContext, wanted: tuple[NodeId, ...]) -> Non
     if older and any(each.cached or each.cache is CacheMode.WRITE_BACK for each in volumes):
         raise older_release(older, "managing write-back volumes")
     check_new_managers(context, wanted)
+    check_key_managers(context, reported)
     check_placement_managers(context, wanted)
     if any(each.shared for each in volumes):
         check_releases(context, wanted)

@@ -83,6 +83,11 @@ def add_user(
         )
     if not also:
         volume = _without_others(context, volume, node)
+    if own is None and volume.unformatted and live_uses(volume):  # both would write a header
+        raise BusyError(
+            f"volume {volume.name} is encrypted, and its first attach has not completed",
+            hint="wait for it to finish: `vastskyctl job list --running` shows its job",
+        )
     if own is None and len(live_uses(volume)) >= USERS_MAX:
         raise ConflictError(
             f"volume {volume.name} is attached on {USERS_MAX} hosts, which is the limit",

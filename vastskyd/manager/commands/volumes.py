@@ -12,6 +12,7 @@ from vastskyd.manager.commands.copies import (
     older_release,
 )
 from vastskyd.manager.commands.guest_disks import check_managers
+from vastskyd.manager.commands.keys import check_key, key_for_new_volume
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
 from vastskyd.manager.commands.placement import check_new_placement
 from vastskyd.manager.commands.service_checks import check_service_head
@@ -54,6 +55,7 @@ from vastskyd.model.api.requests import (
     SetStandby,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
@@ -102,17 +104,19 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         check_raid456(context, *request.standby)
     if request.thin:
         check_pools(context, "a thin volume")
+    key_id = key_for_new_volume(context) if request.encrypt else ""
     near = check_new_placement(context, request, layout)
-    policy = placement_policy(context, copies, layout, request.disk_class, near)
+    policy = placement_policy(context, copies, layout, request.disk_class, near, key_id)
     if request.for_guest:
         policy = msgspec.structs.replace(policy, sector_bytes=SECTOR_BYTES)
     place = place_widest if request.auto_legs else place_new
     pool = new_pool(context, request.size_bytes, request.standby) if request.thin else None
-    placed, metadata_bytes = place(context, request.size_bytes, policy, pool)
+    size_bytes = request.size_bytes + header_bytes(key_id)
+    placed, metadata_bytes = place(context, size_bytes, policy, pool)
     volume = Volume(
         id=new_volume_id(context),
         name=name,
-        size_bytes=rounded_size(request.size_bytes, for_guest=request.for_guest),
+        size_bytes=rounded_size(size_bytes, for_guest=request.for_guest),
         copies=len(placed[0].extents),
         layout=layout,
         state=VolumeState.CREATING,
@@ -124,6 +128,8 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         pool=pool,
         labels=labels,
         for_guest=request.for_guest,
+        key_id=key_id,
+        unformatted=request.encrypt,
         auto_legs=request.auto_legs,
         disk_class=request.disk_class,
         local_copy=request.local_copy,
@@ -132,6 +138,7 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         shared=request.shared,
     )
     check_shared(context, volume)
+    check_key(context, volume, *volume.standby)
     if request.cache is not None:  # the default falls back to write-through instead
         check_cache(context, volume)
     check_managers(context, volume)
@@ -158,6 +165,7 @@ def set_standby(context: PlanningContext, request: SetStandby) -> None:
     heads = standby_heads(context, request.heads)
     if uses_parity(volume):
         check_raid456(context, *heads)
+    check_key(context, volume, *heads)
     for head in heads:
         if context.node_status[head].online:
             check_service_head(context, head, volume)
@@ -273,6 +281,7 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
     status = context.node_status[head.id]
     if uses_parity(volume):
         check_raid456(context, head.id)
+    check_key(context, volume, head.id)
     if status.report is not None and not status.knows_pool_of(volume):
         raise older_release([head.id], f"the thin pool of volume {volume.name}")
     if status.report is not None and volume.needs_guest_support() and not status.knows_guest_disks:

@@ -8,6 +8,7 @@ from vastskyd.manager.rules.redundancy import is_condemned
 from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.caches import is_cached, is_write_back
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.leg_status import has_rebooted, is_readable, may_have_suspects
 from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, pool_segments, previous_versions
@@ -205,6 +206,8 @@ def _recovery_metadata(
         pool=volume.pool if holds_pool(volume, segment) else None,
         sector_bytes=volume.sector_bytes,
         settings=None if segment.index else settings_of(volume),
+        key_id=volume.key_id,
+        unformatted=volume.unformatted,
         parity=segment.parity,
         segment_copies=segment.copies,
         volume_layout=volume.layout if has_parity else None,
@@ -308,6 +311,7 @@ def volume_spec(
         serving=_serving(context, head, volume),
         pool=_pool_spec(context, volume),
         for_guest=volume.for_guest,
+        crypt=crypt_spec(volume),
         objects=None if attachment.mending else object_service(context.records, volume),
         shared=volume.shared,
         users=user_specs(context, volume, head.id) if volume.uses else (),

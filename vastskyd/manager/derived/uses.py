@@ -3,6 +3,7 @@
 from vastskyd.manager.rules.hand_over import hand_over_obstacle
 from vastskyd.manager.rules.uses import awaited_use
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.uses import is_working, live_uses, use_on, use_problem
 from vastskyd.model.api.views import UserView
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -40,6 +41,8 @@ def _use_spec(context: PlanningContext, volume: Volume, use: Use) -> UseSpec:
         port=0 if head is None else head.port,
         sector_bytes=volume.sector_bytes,
         for_guest=volume.for_guest,
+        crypt=crypt_spec(volume),
+        discards=bool(volume.key_id) and volume.pool is not None and volume.pool.mapped,
     )
 
 

@@ -149,7 +149,7 @@ def _sort_key(context: PlanningContext, order: VolumeOrder) -> Callable[[Volume]
             ranks = {v: _WORST_FIRST.index(health) for v, (health, _) in healths(context).items()}
             return lambda volume: str(ranks.get(volume.id, len(_WORST_FIRST) - 1))
         case VolumeOrder.SIZE:
-            return lambda volume: f"{volume.size_bytes:020}"
+            return lambda volume: f"{volume.usable_bytes:020}"
         case VolumeOrder.COPIES:
             return lambda volume: f"{full_copies(volume.layout, volume.copies):03}"
         case VolumeOrder.HEAD:
@@ -224,7 +224,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
     return VolumeView(
         id=volume.id,
         name=volume.name,
-        size_bytes=volume.size_bytes,
+        size_bytes=volume.usable_bytes,
         copies=volume.copies,
         layout=volume.layout,
         state=VolumeState.CREATING if volume.restoring else volume.state,
@@ -247,6 +247,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         thin=is_thin(volume),
         labels=volume.labels,
         for_guest=volume.for_guest,
+        key_id=volume.key_id,
         snapshots=() if brief else _snapshot_views(volume),
         space_bytes=0 if pool is None else pool.size_bytes,
         space_used_bytes=0 if pool is None else pool.used_bytes,
@@ -299,7 +300,7 @@ def _snapshot_views(volume: Volume) -> tuple[SnapshotView, ...]:
     return tuple(
         SnapshotView(
             name=each.name,
-            size_bytes=each.size_bytes,
+            size_bytes=each.size_bytes - volume.header_bytes,
             made_s=each.made_s,
             automatic=each.automatic,
             device=volume_device(f"{volume.name}@{each.name}")

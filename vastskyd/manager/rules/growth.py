@@ -70,7 +70,8 @@ def begin_growth(context: PlanningContext, volume: Volume, size_bytes: int) -> i
         context.records.put(
             msgspec.structs.replace(volume, size_bytes=size_bytes, growing_to_bytes=to_bytes)
         )
-        message = f"volume {volume.name} has {format_unrounded(size_bytes)} now"
+        size = format_unrounded(size_bytes - volume.header_bytes)
+        message = f"volume {volume.name} has {size} now"
         context.event(Severity.INFO, "volume-grown", volume.id, message)
         return 0
     metadata_bytes = 0
@@ -117,7 +118,7 @@ def grow_volumes(context: PlanningContext) -> None:
         if grown is None:
             context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
         elif not (is_growing(grown) or grown.queued_bytes) and _has_new_size(context, grown):
-            message = f"volume {grown.name} has {format_unrounded(grown.size_bytes)} now"
+            message = f"volume {grown.name} has {format_unrounded(grown.usable_bytes)} now"
             context.end_job(job, message)
 
 
@@ -257,7 +258,7 @@ def _finish_if_ready(context: PlanningContext, volume: Volume) -> None:
     )
     context.records.put(grown)
     if size_bytes > volume.size_bytes:
-        message = f"volume {volume.name} has {format_unrounded(size_bytes)} now"
+        message = f"volume {volume.name} has {format_unrounded(grown.usable_bytes)} now"
         context.event(Severity.INFO, "volume-grown", volume.id, message)
 
 

@@ -82,6 +82,7 @@ class RestJudge:
             or volume.growing
             or volume.queued_bytes
             or (volume.shared and not self._has_settled_uses(volume))
+            or (volume.unformatted and volume.attachment is not None)
             or _changes_cache(volume)
             or volume.outside_class != is_outside_class(self._context, volume)
             or has_clones(volume)

@@ -100,6 +100,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
     def can_serve(self, volume: Volume) -> bool:
         """Returns whether a head with this status can use the volume and run its services."""
         serving = volume.serving
+        if not self.has_key_of(volume):
+            return False
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
             return False
         return self.can_use(volume) and self.can_mount(volume) and not self.lacks_network(serving)
@@ -143,6 +145,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
         if volume.needs_guest_support() and not self.knows_guest_disks:
             return False
         if volume.shared and not self.knows_sharing:
+            return False
+        if volume.key_id and not self.knows_encryption:
             return False
         if volume.cached and not self.knows_write_back:
             return False
@@ -197,6 +201,17 @@ class NodeStatus(msgspec.Struct, frozen=True):
     @property
     def knows_sharing(self) -> bool:
         return self.report is not None and self.report.shared_volumes
+
+    @property
+    def knows_encryption(self) -> bool:
+        return self.report is not None and self.report.key_ids is not None
+
+    @property
+    def key_ids(self) -> tuple[str, ...]:
+        return () if self.report is None else self.report.key_ids or ()
+
+    def has_key_of(self, volume: Volume) -> bool:
+        return not volume.key_id or volume.key_id in self.key_ids
 
     @property
     def knows_mounts(self) -> bool:

@@ -136,6 +136,8 @@ class BackedUpVolume(SparseRecord):
     layout: str = ""
     thin: bool = False
     for_guest: bool = False
+    key_id: str = ""
+    """Set if the backup holds the ciphertext of an encrypted volume, after its LUKS header."""
 
 
 class UnreadableVolume(Record):

@@ -11,6 +11,7 @@ from typing import ClassVar, Final
 import msgspec
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource
+from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
@@ -122,6 +123,7 @@ class Cluster(SparseRecord):
         "transport": 1,
         "managers": 1,
         "new_managers": 1,
+        "key_id": 2,
         "cache": 2,
     }
 
@@ -140,6 +142,8 @@ class Cluster(SparseRecord):
     """The requested managers, while they differ from the current ones."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The cache mode of new volumes."""
+    key_id: str = ""
+    """The key of new encrypted volumes (keys.py); empty if there is none."""
 
 
 class Node(SparseRecord):
@@ -448,6 +452,8 @@ class Volume(SparseRecord):
         "backups": 2,
         "backup_source": 2,
         "restoring": 2,
+        "key_id": 2,
+        "unformatted": 2,
         "store": 2,
         "labels": 2,
         "for_guest": 2,
@@ -509,6 +515,11 @@ class Volume(SparseRecord):
     backup_source: BackupSource | None = None
     restoring: bool = False
     """A restore has created the volume and has not completed."""
+    key_id: str = ""
+    """The key that unlocks an encrypted volume; else empty. All sizes in records and states include
+    its LUKS header."""
+    unformatted: bool = False
+    """The volume is encrypted, and no head has reported that it has written the header."""
     store: StoreSettings | None = None
     """Set for the index volume of an object store."""
     labels: tuple[str, ...] = ()
@@ -544,6 +555,15 @@ class Volume(SparseRecord):
     """The target of a hand-over that has not begun."""
     moved_from: NodeId | None = None
     """During a hand-over: the head to return to if the next one fails."""
+
+    @property
+    def header_bytes(self) -> int:
+        return header_bytes(self.key_id)
+
+    @property
+    def usable_bytes(self) -> int:
+        """The size that users see."""
+        return self.size_bytes - self.header_bytes
 
     def all_segments(self) -> tuple[Segment, ...]:
         """Returns the data segments, including new ones."""

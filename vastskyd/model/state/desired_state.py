@@ -26,6 +26,7 @@ from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsDesiredState
+from vastskyd.model.state.crypt_state import CryptSpec
 from vastskyd.model.state.use_state import UserSpec, UseSpec
 
 
@@ -56,6 +57,8 @@ class RecoveryMetadata(SparseRecord):
         "pool": 1,
         "sector_bytes": 1,
         "settings": 2,
+        "key_id": 2,
+        "unformatted": 2,
         "parity": 2,
         "segment_copies": 2,
         "volume_layout": 2,
@@ -91,6 +94,9 @@ class RecoveryMetadata(SparseRecord):
     """The volume's logical sector size; 0 if unknown."""
     settings: VolumeSettings | None = None
     """Set only for segment 0, and dropped by older releases. It contains secrets."""
+    key_id: str = ""
+    """The key of an encrypted volume."""
+    unformatted: bool = False
     parity: Parity | None = None
     segment_copies: int = 0
     """The segment's own number of copies; 0 if it uses the volume's."""
@@ -375,6 +381,7 @@ class VolumeSpec(SparseRecord):
     ADDED: ClassVar[Mapping[str, int]] = {
         "serving": 1,
         "pool": 1,
+        "crypt": 2,
         "for_guest": 2,
         "objects": 2,
         "journals": 2,
@@ -398,6 +405,8 @@ class VolumeSpec(SparseRecord):
     pool: PoolSpec | None = None
     for_guest: bool = False
     """Keep udev from probing the volume's device."""
+    crypt: CryptSpec | None = None
+    """If set, the sizes in this spec and in the head's report include the LUKS header."""
     objects: ObjectService | None = None
     journals: tuple[SegmentSpec, ...] = ()
     """The journals of its parity arrays. They are not mapped into the volume."""

@@ -350,6 +350,7 @@ class NodeReportedState(SparseRecord):
         "unzeroed_pools": 2,
         "guest_disks": 2,
         "mounts": 2,
+        "key_ids": 2,
         "backups": 2,
         "knows_backups": 2,
         "shared_volumes": 2,
@@ -389,6 +390,8 @@ class NodeReportedState(SparseRecord):
     """Whether the node supports guest disks, and as a manager labels and queued growth."""
     mounts: bool = False
     """Whether the node's release supports volumes that are served as mounts."""
+    key_ids: tuple[str, ...] | None = None
+    """The keys that the node has; None if its release does not support encrypted volumes."""
     can_manage: bool | None = None
     """Whether the node can become one of several managers; None if its release supports only one.
     """

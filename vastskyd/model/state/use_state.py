@@ -5,6 +5,7 @@ from enum import StrEnum
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import SparseRecord
+from vastskyd.model.state.crypt_state import CryptSpec
 
 
 class UserSpec(SparseRecord):
@@ -35,6 +36,10 @@ class UseSpec(SparseRecord):
     """The port of the head's vastskyd."""
     sector_bytes: int = 0
     for_guest: bool = False
+    crypt: CryptSpec | None = None
+    """If set, the sizes in this spec and in the host's report include the LUKS header."""
+    discards: bool = False
+    """A new dm-crypt device passes discards down, because the volume has a pool."""
 
 
 class UseCondition(StrEnum):

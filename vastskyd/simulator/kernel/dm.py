@@ -30,6 +30,7 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
     up_to,
 )
+from vastskyd.simulator.kernel.cipher import decrypted, encrypted
 from vastskyd.simulator.kernel.mirror import FakeMirror, HeldError
 from vastskyd.simulator.kernel.nbd import NbdBlock
 from vastskyd.simulator.kernel.pool import FakePool, ThinTable
@@ -37,6 +38,7 @@ from vastskyd.simulator.loop import Signal
 
 REMOVE_TIMEOUT_S = 2.0
 _REMOVE_RETRY_S = 0.25
+_WHOLE_VOLUMES = ("VASTSKY-VOLUME-", "VASTSKY-BASE-", "VASTSKY-CIPHER-")
 
 
 @dataclass(frozen=True)
@@ -44,6 +46,14 @@ class LinearTable:
     """A concatenation of devices, each with its first grain and its number of grains."""
 
     ranges: tuple[tuple[Block, int, int], ...]
+
+
+@dataclass(frozen=True)
+class CipherTable(LinearTable):
+    """The table of dm-crypt, which encrypts with the volume `key`."""
+
+    key: int
+    discards: bool
 
 
 @dataclass
@@ -113,6 +123,12 @@ class DmBlock(Block):
         if isinstance(self.table, FakeMirror | FakePool | ThinTable):
             return self.table.blocks()
         return self.table.paths if isinstance(self.table, MultipathTable) else ()
+
+    @property
+    def base(self) -> "DmBlock":
+        """The device below dm-crypt, or else this one."""
+        below = self.below()[0] if isinstance(self.table, CipherTable) else self
+        return below if isinstance(below, DmBlock) else self
 
     def shown(self) -> DmDevice:
         """Returns the device's description, which is cached because it is read constantly."""
@@ -250,6 +266,9 @@ class DmBlock(Block):
             raise HeldError
         self._on_paths += 1
         try:
+            if isinstance(table, CipherTable):
+                stored = await self._linear(table, encrypted(table.key, bio))
+                return decrypted(table.key, stored) if bio.op is Op.READ else stored
             if isinstance(table, LinearTable):
                 return await self._linear(table, bio)
             if isinstance(table, FakePool):
@@ -329,7 +348,7 @@ class FakeDm:
         for target in targets:
             below = self._kernel.find(target.device)
             first, length_bytes = grains(target.offset_bytes), target.length_bytes
-            if target is targets[-1] and uuid.startswith(("VASTSKY-VOLUME-", "VASTSKY-BASE-")):
+            if target is targets[-1] and uuid.startswith(_WHOLE_VOLUMES):
                 length_bytes = align_up(length_bytes)  # a guest disk may end within a grain
             count = grains(length_bytes)
             if target.offset_bytes + target.length_bytes > below.size_bytes:

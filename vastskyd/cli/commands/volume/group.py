@@ -223,6 +223,7 @@ class WithSize(click.Command):
 @option("--for-guest", field=requests.CreateVolume.for_guest, is_flag=True)
 @option("--label", "labels", field=requests.CreateVolume.labels, multiple=True, metavar="LABEL")
 @option("--shared", field=requests.CreateVolume.shared, is_flag=True)
+@option("--encrypt", field=requests.CreateVolume.encrypt, is_flag=True)
 @option("--attach", is_flag=True, help="Attach the new volume to this host.")
 @change_options
 @no_wait_option
@@ -241,6 +242,7 @@ def create(
     for_guest: bool,
     labels: tuple[str, ...],
     shared: bool,
+    encrypt: bool,
     attach: bool,
     options: RequestOptions,
     no_wait: bool,
@@ -259,6 +261,7 @@ def create(
       vastskyctl volume create mail 50G --standby head1 --standby head2
       vastskyctl volume create scratch 1T --thin
       vastskyctl volume create vm17 40G --for-guest --label owner=web
+      vastskyctl volume create payroll 20G --encrypt
 
     With --json: Job; JobList with --attach.
     \f
@@ -286,6 +289,7 @@ def create(
         for_guest=for_guest,
         labels=labels,
         shared=shared,
+        encrypt=encrypt,
         **shape,
     )
     with connect() as client:

@@ -53,6 +53,7 @@ from vastskyd.model.api.requests.cluster import (
     ShowStatus,
     Token,
 )
+from vastskyd.model.api.requests.keys import LoadKey, SetKey
 from vastskyd.model.api.requests.local import (
     InitCluster,
     JoinCluster,
@@ -187,6 +188,7 @@ __all__ = [
     "ListShares",
     "ListStores",
     "ListVolumes",
+    "LoadKey",
     "LocateObject",
     "MaintainNode",
     "MoveVolume",
@@ -217,6 +219,7 @@ __all__ = [
     "SetCopiesApart",
     "SetForGuest",
     "SetLabels",
+    "SetKey",
     "SetLayout",
     "SetManagers",
     "SetShare",

@@ -90,6 +90,7 @@ class CreateVolume(ChangeRequest):
         "thin": 1,
         "labels": 2,
         "for_guest": 2,
+        "encrypt": 2,
         "legs": 2,
         "auto_legs": 2,
         "disk_class": 2,
@@ -122,6 +123,8 @@ class CreateVolume(ChangeRequest):
     for_guest: bool = False
     """Create the disk of a virtual machine: it has 512-byte sectors and exactly the requested size,
     and its head does not activate the LVM volumes or RAID arrays on it."""
+    encrypt: bool = False
+    """Encrypt the volume at rest with the cluster's key. This cannot be changed later."""
     legs: int = 0
     """With parity: the number of legs, each on a different host. API: 0 uses all hosts."""
     auto_legs: bool = False

@@ -84,7 +84,7 @@ class ChangeList(Record):
 class VolumeCopy(Record):
     """The header of a stream of `vastskyctl volume export`, which identifies its source."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"sector_bytes": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"sector_bytes": 2, "decrypted": 2}
 
     volume: str
     """The name of the volume that was exported."""
@@ -102,6 +102,8 @@ class VolumeCopy(Record):
     """The `content` of that snapshot."""
     sector_bytes: int = 0
     """The volume's logical sector size; 0 if unknown, as in streams of release 0.3.0."""
+    decrypted: bool = False
+    """Whether the volume is encrypted. The stream is not."""
 
 
 class SnapshotView(Record):
@@ -208,6 +210,7 @@ class VolumeView(Record):
         "outside_class": 2,
         "local_copy": 2,
         "local_copy_note": 2,
+        "key_id": 2,
         "cache": 2,
         "cache_note": 2,
         "shared": 2,
@@ -302,6 +305,8 @@ class VolumeView(Record):
     """Whether the volume should have a copy on its head."""
     local_copy_note: str = ""
     """Why its head has no complete copy although it should; otherwise empty."""
+    key_id: str = ""
+    """The id of the key that unlocks the volume; empty unless it is encrypted at rest."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The requested cache mode."""
     cache_note: str = ""
