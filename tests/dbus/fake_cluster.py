@@ -21,10 +21,10 @@ from vastskyd.model.cluster.records import (
     Layout,
     LegState,
     Role,
-    ScrubResult,
     Severity,
     VolumeState,
 )
+from vastskyd.model.cluster.scrubs import ScrubResult
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.errors import NotFoundError

@@ -91,7 +91,7 @@ MUTANTS = (
     mutant(
         "epoch-local-stack-unfenced",
         "an extent counts as fenced while a stack of this very host stands on it",
-        _STORAGE,
+        "vastskyd/storage/extent_status.py",
         ("epoch=min(record.epoch, in_use.get(spec.id, record.epoch)),", "epoch=record.epoch,"),
         f"{_ROLE}::test_locally_used_extent_is_not_exported",
     ),

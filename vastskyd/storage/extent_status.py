@@ -1,12 +1,14 @@
 """Derives the reported state of extents from their records, devices and exports."""
 
+from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import LegName, parse_extent_uuid
 from vastskyd.model.ids import ExtentId
-from vastskyd.model.ondisk.disk_metadata import ExtentRecordState
+from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
 from vastskyd.model.state.desired_state import ExtentSpec
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
 from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.ports.transport import Export
+from vastskyd.storage.wiper import Wiper
 
 CONDITIONS = {
     ExtentRecordState.PREPARING: ExtentCondition.PREPARING,
@@ -24,6 +26,36 @@ def local_legs(devices: tuple[DmDevice, ...]) -> dict[ExtentId, int]:
         if (leg := LegName.parse(device.uuid)) is not None
         and extents.get(leg.extent) in device.slaves
     }
+
+
+def extent_status(
+    spec: ExtentSpec,
+    record: ExtentRecord,
+    export: Export | None,
+    wiper: Wiper,
+    in_use: dict[ExtentId, int],
+    *,
+    is_mapped: bool,
+) -> ExtentStatus:
+    """Returns the status of an extent on a disk. `in_use` is the result of `local_legs`."""
+    if why := wiper.failed(spec.id):
+        condition = ExtentCondition.FAILED
+    elif record.state is ExtentRecordState.READY and not is_mapped:
+        condition = ExtentCondition.PREPARING
+    else:
+        condition = CONDITIONS[record.state]
+    return ExtentStatus(
+        id=spec.id,
+        condition=condition,
+        # A local volume that still uses the extent directly may continue to write.
+        epoch=min(record.epoch, in_use.get(spec.id, record.epoch)),
+        set_revision=record.set_revision,
+        exported_to=None if export is None else export.head,
+        transport=Transport.NBD if export is None else export.transport,
+        done_bytes=0 if condition is ExtentCondition.READY else wiper.done_bytes(spec.id),
+        message=why,
+        rate_bytes=wiper.rate_bytes(spec.id),
+    )
 
 
 def pool_extent_status(spec: ExtentSpec, export: Export | None) -> ExtentStatus:

@@ -38,7 +38,7 @@ from vastskyd.storage.background_zeroing import BackgroundZeroing
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 from vastskyd.storage.extent_metadata import find, with_specs
 from vastskyd.storage.extent_specs import dm_name, is_uncached, is_wanted, wanted_export
-from vastskyd.storage.extent_status import CONDITIONS, local_legs, pool_extent_status
+from vastskyd.storage.extent_status import extent_status, local_legs, pool_extent_status
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.smart_monitor import SmartMonitor
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES, Wiper
@@ -579,24 +579,7 @@ class StorageRole:
             return (
                 ExtentStatus(id=spec.id, condition=ExtentCondition.GONE, epoch=0) if gone else None
             )
-        if why := self._wiper.failed(spec.id):
-            condition = ExtentCondition.FAILED
-        elif record.state is ExtentRecordState.READY and spec.id not in mapped:
-            condition = ExtentCondition.PREPARING
-        else:
-            condition = CONDITIONS[record.state]
-        return ExtentStatus(
-            id=spec.id,
-            condition=condition,
-            # A local volume that still uses the extent directly may continue to write.
-            epoch=min(record.epoch, in_use.get(spec.id, record.epoch)),
-            set_revision=record.set_revision,
-            exported_to=None if export is None else export.head,
-            transport=Transport.NBD if export is None else export.transport,
-            done_bytes=0 if condition is ExtentCondition.READY else self._wiper.done_bytes(spec.id),
-            message=why,
-            rate_bytes=self._wiper.rate_bytes(spec.id),
-        )
+        return extent_status(spec, record, export, self._wiper, in_use, is_mapped=spec.id in mapped)
 
 
 def _is_empty(desired: StorageDesiredState) -> bool:

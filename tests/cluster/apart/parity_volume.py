@@ -10,7 +10,8 @@ from tools.cluster.hosts import MANAGER, MIB
 from tools.lab.guest import Guest
 from tools.lab.host import LabError
 from vastskyd.model.api import views
-from vastskyd.model.cluster.records import Layout, ScrubResult
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.scrubs import ScrubResult
 from vastskyd.model.units import KIB
 
 NAME = "data"

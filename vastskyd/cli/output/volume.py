@@ -15,7 +15,8 @@ from vastskyd.cli.output.text import (
     say,
 )
 from vastskyd.model.api import views
-from vastskyd.model.cluster.records import CacheMode, ScrubResult, Transport
+from vastskyd.model.cluster.records import CacheMode, Transport
+from vastskyd.model.cluster.scrubs import ScrubResult
 from vastskyd.model.cluster.serving import ServiceKind
 from vastskyd.model.units import MIB, format_size
 

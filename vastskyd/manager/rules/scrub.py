@@ -16,12 +16,11 @@ from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
-    Scrub,
-    ScrubResult,
     Segment,
     Severity,
     Volume,
 )
+from vastskyd.model.cluster.scrubs import Scrub, ScrubResult
 from vastskyd.model.errors import (
     CancelledError,
     ConflictError,

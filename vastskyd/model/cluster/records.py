@@ -15,12 +15,13 @@ from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
+from vastskyd.model.cluster.scrubs import Scrub, ScrubResult
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.smart import SmartHistory
 from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.cluster.uses import Use
-from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
-from vastskyd.model.record import PointInTime, Record, SparseRecord
+from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.record import PointInTime, SparseRecord
 from vastskyd.model.units import GRAIN_BYTES
 
 
@@ -393,48 +394,6 @@ class Attachment(SparseRecord):
     """The previous head, which is being fenced."""
     boot_id: str = ""
     """The head's boot id when it began to attach, repair or detach the volume, or empty."""
-
-
-class Scrub(SparseRecord):
-    """A running scrub. Its results cover the segments before `segment`."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2}
-
-    job: JobId
-    epoch: int
-    """The attachment in which it runs."""
-    segment: int = 0
-    """The segment that is compared now."""
-    tries: int = 0
-    """How often this segment failed."""
-    waits_since_s: PointInTime = 0.0
-    """Since when this segment has been too unhealthy to compare; 0 if it is healthy."""
-    checked_bytes: int = 0
-    repaired_bytes: int = 0
-    undecided_bytes: int = 0
-    skipped: tuple[int, ...] = ()
-    """The skipped segments. The error below belongs to the last one."""
-    skipped_why: str = ""
-    skipped_code: str = ""
-    skipped_hint: str = ""
-    rewrite_parity: bool = False
-
-
-class ScrubResult(Record):
-    """The result of a completed scrub."""
-
-    ended_s: PointInTime
-    """When the scrub ended."""
-    checked_bytes: int
-    """How much was compared."""
-    repaired_bytes: int
-    """How much differed and was repaired."""
-    undecided_bytes: int
-    """How much differed without a majority of equal copies."""
-    skipped: tuple[int, ...]
-    """The numbers of the segments that were skipped."""
-    message: str
-    """The result as a sentence."""
 
 
 class Volume(SparseRecord):

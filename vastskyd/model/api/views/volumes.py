@@ -9,10 +9,10 @@ from vastskyd.model.cluster.records import (
     CacheMode,
     Layout,
     LegState,
-    ScrubResult,
     Transport,
     VolumeState,
 )
+from vastskyd.model.cluster.scrubs import ScrubResult
 from vastskyd.model.cluster.serving import ServiceKind, ServiceState
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Duration, PointInTime, Record

@@ -1,0 +1,49 @@
+"""Defines the records of a volume's running scrub, and of its last completed one."""
+
+from collections.abc import Mapping
+from typing import ClassVar
+
+from vastskyd.model.ids import JobId
+from vastskyd.model.record import PointInTime, Record, SparseRecord
+
+
+class Scrub(SparseRecord):
+    """A running scrub. Its results cover the segments before `segment`."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2}
+
+    job: JobId
+    epoch: int
+    """The attachment in which it runs."""
+    segment: int = 0
+    """The segment that is compared now."""
+    tries: int = 0
+    """How often this segment failed."""
+    waits_since_s: PointInTime = 0.0
+    """Since when this segment has been too unhealthy to compare; 0 if it is healthy."""
+    checked_bytes: int = 0
+    repaired_bytes: int = 0
+    undecided_bytes: int = 0
+    skipped: tuple[int, ...] = ()
+    """The skipped segments. The error below belongs to the last one."""
+    skipped_why: str = ""
+    skipped_code: str = ""
+    skipped_hint: str = ""
+    rewrite_parity: bool = False
+
+
+class ScrubResult(Record):
+    """The result of a completed scrub."""
+
+    ended_s: PointInTime
+    """When the scrub ended."""
+    checked_bytes: int
+    """How much was compared."""
+    repaired_bytes: int
+    """How much differed and was repaired."""
+    undecided_bytes: int
+    """How much differed without a majority of equal copies."""
+    skipped: tuple[int, ...]
+    """The numbers of the segments that were skipped."""
+    message: str
+    """The result as a sentence."""
