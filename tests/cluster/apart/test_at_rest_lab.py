@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
-from tools.cluster.writer import MAGIC
+from tools.cluster.writer import BLOCK_BYTES, MAGIC
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
@@ -139,6 +139,26 @@ def test_export_backup_and_rollback(cluster: Cluster, key: bytes) -> None:
     cluster.ctl(f"volume attach secret {HEAD}", 180)
     assert_has_file(cluster, HEAD, "secret")
     assert_no_plaintext(cluster, key)
+
+
+def test_each_user_of_a_shared_guest_disk_decrypts_it(cluster: Cluster, key: bytes) -> None:
+    cluster.ctl("volume create both 528K --encrypt --shared --for-guest", 180)
+    for name in (HEAD, STANDBY):
+        cluster.ctl(f"volume attach both {name} --also", 180)
+    device = "/dev/vastsky/both"
+    assert cluster[STANDBY].run(f"blockdev --getsize64 {device}").stdout == f"{528 << 10}\n"
+    cluster.ctl("volume grow both 4M", 180)
+    writers = [
+        Writer(cluster[name], device, name, slots=32, shift_bytes=number * BLOCK_BYTES).begin()
+        for number, name in enumerate((HEAD, STANDBY))
+    ]
+    cluster.ctl(f"volume move both {STANDBY}", 180)
+    for writer in writers:
+        writer.goes_on()
+        writer.end()
+        writer.verify(cluster[HEAD])
+    assert_no_plaintext(cluster, key)
+    cluster.ctl("volume detach both", 180)
 
 
 def test_the_search_finds_the_plaintext_of_an_unencrypted_volume(cluster: Cluster) -> None:
