@@ -155,7 +155,8 @@ def _plan_top(spec: UseSpec, seen: ObservedUse, link: ObservedLink) -> list[Devi
     for_guest = (top or spec).for_guest
     if spec.crypt is not None:
         size_bytes = link.size_bytes - HEADER_BYTES
-        table = CryptTable(link.device, size_bytes, spec.crypt.key_id, discards=spec.discards)
+        # The head refuses discards unless the volume has a pool.
+        table = CryptTable(link.device, size_bytes, spec.crypt.key_id, discards=True)
         wanted = MapCrypt(dm_name, seen.name.dm_uuid(for_guest=for_guest), table)
         return plan_crypt(spec.crypt, wanted, None if top is None or top.broken_off else top)
     if top is not None and top.dm_name != dm_name:

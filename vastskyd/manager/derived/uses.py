@@ -42,7 +42,6 @@ def _use_spec(context: PlanningContext, volume: Volume, use: Use) -> UseSpec:
         sector_bytes=volume.sector_bytes,
         for_guest=volume.for_guest,
         crypt=crypt_spec(volume),
-        discards=bool(volume.key_id) and volume.pool is not None and volume.pool.mapped,
     )
 
 

@@ -457,6 +457,6 @@ def placement_policy(
         with_array,
         context.records.partners,
         LAYOUTS[layout].parity_legs,
-        disk_class,
-        near,
+        disk_class=disk_class,
+        near=near,
     )

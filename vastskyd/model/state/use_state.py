@@ -38,8 +38,6 @@ class UseSpec(SparseRecord):
     for_guest: bool = False
     crypt: CryptSpec | None = None
     """If set, the sizes in this spec and in the host's report include the LUKS header."""
-    discards: bool = False
-    """A new dm-crypt device passes discards down, because the volume has a pool."""
 
 
 class UseCondition(StrEnum):
