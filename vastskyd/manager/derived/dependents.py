@@ -205,7 +205,8 @@ def _of_uses(record: Record | None) -> dict[NodeId, object]:
         return {}
     on = record.attachment
     head = on and (on.head, on.mending, on.state is AttachmentState.ATTACHED)
-    common = (record.name, record.size_bytes, record.epoch, record.sector_bytes, head)
+    layout = (record.size_bytes, record.sector_bytes, record.unformatted)
+    common = (record.name, record.epoch, layout, head)
     return {
         use.node: (use.number, use.state is UseState.DETACHING, common)
         for use in record.uses
