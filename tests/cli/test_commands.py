@@ -184,7 +184,8 @@ DRY_RUNS = [
     ["volume", "attach", "data@monday"], ["volume", "set", "data", "--snapshot-every", "0"],
     ["volume", "set", "data", "--transport", "iscsi"], ["volume", "set", "data", "--copies", "3"],
     ["volume", "set", "data", "--layout", "linear", "--copies", "1"],
-    ["cluster", "set", "--transport", "nbd"],
+    ["cluster", "set", "--transport", "nbd"], ["volume", "move", "data", "m1"],
+    ["disk", "set", "d1", "--class", "ssd"],
     ["share", "create", "data", "1G", "--address", "192.0.2.10/24", "--smb"],
     ["share", "adopt", "data", "--address", "192.0.2.10/24", "--smb"],
     ["share", "set", "data", "--smb"], ["share", "delete", "data"],
@@ -246,12 +247,14 @@ def _asks(arguments: list[str]) -> bool:
 def test_every_change_has_a_dry_run() -> None:
     others = {("cluster", "init"), ("cluster", "token"), ("join",), ("cluster", "recover"),
               ("cluster", "backup"), ("cluster", "restore"), ("backup", "extract"),
-              ("volume", "take"), ("volume", "leave"), ("volume", "import")}  # fmt: skip
+              ("volume", "take"), ("volume", "leave"), ("volume", "import"),
+              ("cluster", "key", "create"), ("cluster", "key", "load")}  # fmt: skip
     reads = {"status", "top", "list", "show", "explain", "wait", "events", "changes", "export"}
     reads |= {"ca", "locate"}
     acts = {path for path in _commands(main) if path[-1] not in reads}
     without_key = {("share", "user", "add"), ("share", "user", "password")}  # test_share.py
     without_key.add(("objects", "key", "add"))  # test_objects.py
+    without_key.add(("cluster", "rebalance"))  # test_placement.py
     covered = {path for path in acts for each in DRY_RUNS if tuple(each[: len(path)]) == path}
     assert covered == acts - others - without_key
 

@@ -356,7 +356,8 @@ def test_completion_offers_snapshots(cluster: FakeCluster) -> None:
 @pytest.mark.parametrize("path", [(), *_commands(main)], ids=" ".join)
 def test_completion_offers_every_option(path: tuple[str, ...]) -> None:
     command = _command(path) if path else main
-    long = {name for param in command.params for name in param.opts if name.startswith("--")}
+    names = (name for param in command.params for name in (*param.opts, *param.secondary_opts))
+    long = {name for name in names if name.startswith("--")}
     assert set(complete(*path, "--")) == long | {"--help"}
 
 

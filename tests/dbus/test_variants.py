@@ -179,6 +179,8 @@ def _values(hint: typing.Any, name: str) -> st.SearchStrategy[typing.Any]:
         return st.sampled_from([None, job(), job(done_bytes=2**60)])
     if hint is int:
         return st.integers(0, 2**63 - 1)
+    if name == "at_time_s":
+        return st.integers(0, 10**12).map(lambda each: each / 1e6)  # sent as microseconds
     if hint is float:
         return st.floats(0, 1e6)
     if hint is str or getattr(hint, "__supertype__", None) is str:

@@ -309,7 +309,9 @@ def test_users_see_the_size_without_the_header(thin: bool) -> None:
             await host.read("v", GRAINS)
         await cluster.checker.snapshots.make("v", "s")
         with pytest.raises(ConflictError, match=r"has 12\.0 MiB, and cannot shrink"):
-            await cluster.ask(requests.GrowVolume(volume="v", size_bytes=GRAINS * MIB))
+            await cluster.ask(requests.GrowVolume(volume="v", size_bytes=(GRAINS - 1) * MIB))
+        job = await cluster.do(requests.GrowVolume(volume="v", size_bytes=GRAINS * MIB))
+        assert job.message == "volume v has 12.0 MiB already"
         job = await cluster.do(requests.GrowVolume(volume="v", size_bytes=20 * MIB))
         assert job.message == "volume v has 20.0 MiB now"
         await backups.write(cluster, 19)
