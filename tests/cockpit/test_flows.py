@@ -247,7 +247,8 @@ def test_guest_disk_labels_and_larger_clone(host: SimulatedHost, show: Show) -> 
 def test_classes_local_copy_and_rebalancing(host: SimulatedHost, show: Show) -> None:
     host.do(create("web"))
     (disk, *_) = host.do(lambda cluster: disks_of(cluster, "web"))
-    page = show(host).go("volumes/web")
+    stage = show(host)
+    page = stage.go("volumes/web")
     page.click("Change class")
     page.fill("Disk class", "ssd")
     page.shows("vastskyctl volume set web --class ssd")
@@ -263,7 +264,7 @@ def test_classes_local_copy_and_rebalancing(host: SimulatedHost, show: Show) -> 
     page.fill("Disk class", "cold")
     page.click("Save")
     page.shows(f"Changed the class of {disk}")
-    page = page.go("disks")
+    page = stage.go("disks")
     page.click("Rebalance")
     page.shows("would move, copying", "vastskyctl cluster rebalance")
     page.click("Rebalance")
