@@ -27,7 +27,7 @@ JOB_S = 600
 def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
     with Lab() as lab:
         yield make_cluster(
-            lab, debs, stores=("store1", "store2"), disk_mib=512, generous_timeouts=True
+            lab, debs, stores=("store1", "store2"), disk_mib=256, generous_timeouts=True
         )
 
 
@@ -74,20 +74,22 @@ def test_snapshot_growth_clone_and_failover(cluster: Cluster, key: bytes) -> Non
     assert not head.run("udevadm settle; grep -rl crypto_LUKS /run/udev/data || true", 60).stdout
 
     head.run(f"mkfs.ext4 -q {DEVICE} && mkdir -p {PLACE} && mount {DEVICE} {PLACE}", 120)
-    writer = Writer(head, f"{PLACE}/blocks", "secret", 2 << 20).begin()
-    writer.goes_on()
+    writer = Writer(head, f"{PLACE}/blocks", "secret", 2 << 20, slots=32, pause_s=0.5).begin()
+    writer.goes_on(5)
     head.run(f"yes {MARK} | head -n 20000 > {PLACE}/file")  # only the freeze flushes it
     cluster.ctl("snapshot create secret@one", JOB_S)
     cluster.ctl("volume attach secret@one", 180)
     assert_has_file(cluster, HEAD, "secret@one", "ro,noload")
     head.run("vastskyctl volume grow secret 32M --fs", JOB_S)
     assert head.run(f"blockdev --getsize64 {DEVICE}").stdout == f"{32 << 20}\n"
-    writer.goes_on()
+    writer.goes_on(5)
+    writer.end()
     cluster.ctl("volume clone secret@one copy", JOB_S)
     cluster.ctl(f"volume attach copy {STANDBY}", 180)
     assert_has_file(cluster, STANDBY, "copy")
     cluster.ctl("volume detach copy", 120)
 
+    writer.begin().goes_on(5)
     head.kill()
     writer.lost_power()
     eventually("the volume fails over", lambda: cluster.volume("secret").head == STANDBY, 180)
@@ -99,7 +101,7 @@ def test_snapshot_growth_clone_and_failover(cluster: Cluster, key: bytes) -> Non
 
     # The rebooted head unlocks with its stored key, and the mounted volume is taken by force.
     cluster.online()
-    cluster.ctl(f"volume failover secret {HEAD}", 300)
+    cluster.ctl(f"volume failover secret {HEAD} --yes", 300)
     assert_has_file(cluster, HEAD, "secret")
     eventually(
         "the fenced head has no device",
@@ -154,7 +156,7 @@ def test_each_user_of_a_shared_guest_disk_decrypts_it(cluster: Cluster, key: byt
     ]
     cluster.ctl(f"volume move both {STANDBY}", 180)
     for writer in writers:
-        writer.goes_on()
+        writer.goes_on(5)
         writer.end()
         writer.verify(cluster[HEAD])
     assert_no_plaintext(cluster, key)
