@@ -91,7 +91,7 @@ async def test_volume_is_not_suspended_while_its_freeze_waits_for_space(kernel: 
     kernel.state.return_value = fill(80)
     extended, owner = asyncio.Event(), Mock(returncode=None)
 
-    async def freeze(*_: str) -> Mock:
+    async def freeze(*_: str, nested: bool) -> Mock:
         await extended.wait()
         return owner
 
