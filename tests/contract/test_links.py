@@ -29,7 +29,8 @@ async def path_of(world: World, name: str) -> str:
 
 async def make_use(world: World, disk: str, size_bytes: int = SIZE) -> str:
     await SetUpLink(LINK, await make_base(world, disk, 1, size_bytes), size_bytes).run(world.kernel)
-    await CreateUse(USE, TOP, await path_of(world, LINK.dm_name()), size_bytes).run(world.kernel)
+    link = await path_of(world, LINK.dm_name())
+    await CreateUse(USE, TOP, link, size_bytes, for_guest=False).run(world.kernel)
     return await path_of(world, TOP)
 
 
@@ -74,7 +75,8 @@ async def test_open_use_grows(world: World) -> None:
     top = await make_use(world, disk, MIB)
     async with world.opened(top):
         await SetUpLink(LINK, await make_base(world, disk, 1), SIZE).run(world.kernel)
-        await MapUse(USE, TOP, await path_of(world, LINK.dm_name()), SIZE).run(world.kernel)
+        link = await path_of(world, LINK.dm_name())
+        await MapUse(USE, TOP, link, SIZE, for_guest=False).run(world.kernel)
     await world.write(top, SIZE - len(BLOCK), BLOCK)
     assert await world.read(disk, SIZE - len(BLOCK), len(BLOCK)) == BLOCK
 

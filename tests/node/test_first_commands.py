@@ -44,6 +44,8 @@ async def start(root: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[St
     def start(name: str) -> Host:
         kernel = FakeKernel(world.add_host(name, Role.STORAGE, disks=1), world.door(name))
         monkeypatch.setattr(kernel, "close", lambda: None, raising=False)
+        # Only the real servers of uses have certificates to renew.
+        monkeypatch.setattr(kernel.use_servers, "running", kernel.exports.running, raising=False)
         monkeypatch.setattr(daemon, "HostKernel", lambda *_: kernel)
         monkeypatch.setattr(daemon, "make_target", lambda *_: kernel.exports)
         monkeypatch.setattr(daemon, "LinuxDisks", lambda _: kernel.disks)
