@@ -105,7 +105,7 @@ async def test_volume_is_not_suspended_while_its_freeze_waits_for_space(kernel: 
         extended.set()
         await pools.take_step(NAME, STEP, "volume")
     assert was_suspended(kernel)
-    kernel.freeze.freeze.assert_awaited_once_with("/mnt", "252:3")
+    kernel.freeze.freeze.assert_awaited_once_with("/mnt", "252:3", nested=True)
     kernel.freeze.thaw.assert_awaited_once_with(owner)
 
 
