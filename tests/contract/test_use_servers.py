@@ -54,8 +54,10 @@ async def test_users_of_one_device_are_stopped_separately(world: ExportsWorld) -
 
 async def test_new_server_ends_the_earlier_connection_for_good(world: ExportsWorld) -> None:
     old = await connected(world, USER1, "a")
-    port = await start(world, USER1, "b")
+    starting = asyncio.create_task(start(world, USER1, "b"))
+    await asyncio.wait((starting,))
     assert not await old.alive()
+    port = starting.result()
     assert await connect(world, USER1, port, "a") is None
     assert await connect(world, USER1, port, "b") is not None
 

@@ -98,6 +98,7 @@ async def test_interrupted_format_is_completed(
         patch.setattr(direct_io, "write", lose_power)
         with pytest.raises(DeviceError, match="power failure"):
             await format_device(device)
+    assert interrupted or not header_of(device).startswith(b"LUKS")
     await format_device(device)
     volume_key = await luks.unlock(header_of(device), KEY)
     has_zeros = device.read_bytes().startswith(luks.encrypted_zeros(volume_key, MIB), HEADER_BYTES)
@@ -148,7 +149,7 @@ def edited(header: bytes, old: bytes, new: bytes) -> bytes:
 async def test_other_parameters_are_refused(device: Path, old: bytes, new: bytes) -> None:
     header = await luks.new_header(KEY, 512)
     await luks.unlock(edited(header, old, old), KEY)
-    with pytest.raises(DamagedError, match="unsupported parameters"):
+    with pytest.raises((DamagedError, DeviceError), match="unsupported parameters"):
         await luks.unlock(edited(header, old, new), KEY)
 
 

@@ -10,6 +10,7 @@ from tests.sim import backups, full_pass, shapes
 from tests.sim.cluster import KEY, SimCluster, data_grain
 from tests.sim.encryption import plaintext
 from tests.sim.shares import new_share, served, share_view
+from tests.sim.sharing import device_of
 from tests.sim.test_recover import lose, recover
 from vastskyd.model.api import requests
 from vastskyd.model.api.statistics import ShowStatistics
@@ -461,9 +462,10 @@ def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(thin: bo
         await backups.start_copying(cluster, restore)
         await lose(cluster)
         await recover(cluster)
-        host = cluster.world.hosts[HEAD]
         await asyncio.sleep(30)
-        assert isinstance(host._volume("r").table, CipherTable)
+        device = device_of(cluster, HEAD, "r")
+        assert device is not None
+        assert isinstance(device.table, CipherTable)
 
     simulate(body)
 

@@ -128,7 +128,8 @@ def test_dry_run_predicts_the_moves_and_changes_nothing() -> None:
         await cluster.ask(requests.Rebalance(dry_run=True))
         await asyncio.sleep(60)
         assert all_extents(cluster) == before
-        await cluster.do(REBALANCE)
+        rebalancing = cluster.spawn(cluster.do(REBALANCE))
+        await cluster.until("the rebalancing ends", 60, rebalancing.done)
         assert legs_by_disk(cluster) == {"n1-0": 3, "n2-0": 3, "n3-0": 2}
         assert len(before - all_extents(cluster)) == 2
 

@@ -21,6 +21,7 @@ from tests.sim.sharing import (
 )
 from tests.sim.test_recover import lose, recover
 from tests.sim.test_shared_volumes import KINDS, ended
+from tests.sim.test_write_back import check_writers_are_killed_first
 from tests.tiers import Select, long_except, sweep
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.model.api import requests
@@ -212,6 +213,17 @@ def test_fenced_head_stops_answering_a_user_that_has_not_heard_of_it() -> None:
         rig.world.kill_daemon("h3", down_s=30.0)
         await rig.cluster.do(requests.FailoverVolume(volume="v", head="h2"))
         await rig.all_proceed(but=("h1",))
+        await rig.finish()
+
+    run(body)
+
+
+def test_fenced_head_kills_its_servers_before_any_io_fails() -> None:
+    """A user would pass such an error on to its programs, instead of waiting for the next head."""
+
+    async def body(rig: Rig) -> None:
+        await rig.start("h1", "h2")
+        await check_writers_are_killed_first(rig.cluster, "h1")
         await rig.finish()
 
     run(body)
@@ -479,8 +491,9 @@ def test_errors_of_the_volume_reach_its_programs(host: str) -> None:
             await cluster.do(attach(each, also=True))
         media = rig.world.hosts[_legs(rig)[0]].media[0]
         media.failed = True
-        with pytest.raises(IoError):
-            await asyncio.wait_for(rig.world.hosts[host].write("v", 0, 1), 120)
+        write = asyncio.ensure_future(rig.world.hosts[host].write("v", 0, 1))
+        await cluster.until("the write ends", 120, write.done)
+        assert isinstance(write.exception(), IoError)
 
     run(body)
 

@@ -45,8 +45,9 @@ KINDS = {
 
 
 async def ended(rig: Rig, request: Record) -> Job:
-    async with asyncio.timeout(200):
-        return await rig.cluster.job(await rig.cluster.start_job(request))
+    job = rig.cluster.spawn(rig.cluster.job(await rig.cluster.start_job(request)))
+    await rig.cluster.until("the job ends", 200, job.done)
+    return job.result()
 
 
 @pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "thin", "raid5"))

@@ -19,14 +19,14 @@ MUTANTS = (
         "a fenced head fails its I/O while its export servers still answer",
         "vastskyd/head/planning/teardown.py",
         ("released = [EndWriters(seen.dm_name)]", "released = []"),
-        f"{_FAULTS}fenced_head_stops_answering_a_user_that_has_not_heard_of_it",
+        f"{_FAULTS}fenced_head_kills_its_servers_before_any_io_fails",
     ),
     _shared(
         "no-flush",
         "a hand-over loses what the old head's programs have not flushed",
         _ACTIONS,
         ("if not await kernel.dm.flush(self.dm_name):", "if False:"),
-        f"{_FAULTS}hand_over_flushes_what_the_old_head_has_cached",
+        "tests/contract/test_links.py::test_io_waits_between_two_bases",
     ),
     _shared(
         "failed-flush-ignored",
