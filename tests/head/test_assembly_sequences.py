@@ -87,3 +87,9 @@ def test_dropping_legs_keeps_the_requested_number_of_copies(
             assert len(rest & in_sync) >= copies
             joining = {n for n, state in enumerate(states) if state is J}
             assert may_acknowledge(in_sync, joining, rest)  # type: ignore[arg-type]
+
+
+def test_leaving_leg_stays_while_another_copy_has_failed() -> None:
+    """The other three would be a write quorum, but too few copies."""
+    stack = Stack((S,) * 5, faulty=(1,), leaving=0, copies=4, places=5)
+    assert device(0) not in dropped(stack)

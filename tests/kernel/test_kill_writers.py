@@ -1,5 +1,6 @@
 """Checks that programs that write to a device are found in /proc and killed, but not readers."""
 
+import contextlib
 import os
 import signal
 import subprocess
@@ -78,9 +79,9 @@ def test_writers_of_the_device_itself(tmp_path: Path, does: str, ended: bool) ->
             said = kill_writers.end_writers(Path(device).name)
         assert [f"(pid {child.pid})" in each for each in said] == ([True] if ended else [])
         if ended:
-            assert child.wait(HANG_LIMIT_S) == -signal.SIGKILL
-        else:
-            assert child.poll() is None
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                child.wait(HANG_LIMIT_S)
+        assert child.poll() == (-signal.SIGKILL if ended else None)
 
 
 @pytest.mark.parametrize(("flags", "writes"), [("O_WRONLY", True), ("O_RDONLY", False)])

@@ -14,7 +14,7 @@ from tests.sim.storm import CALM_S, GRAINS, NAMES, ParityStorm, Storm
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.device_names import UseName
-from vastskyd.model.errors import VastskyError
+from vastskyd.model.errors import NoSpaceError, VastskyError
 from vastskyd.model.record import Record
 
 
@@ -29,9 +29,10 @@ class SharedStorm(Storm):
     async def _storm(self) -> None:
         """The first volume is in use from the start."""
         rng, name = self.world.rng("start"), NAMES[0]
-        await self.cluster.do(self._request(rng, name))
-        for host in self.cluster.heads[:2]:
-            await self.cluster.do(attach(host, name, also=True))
+        with contextlib.suppress(NoSpaceError):  # it may have more copies than there are hosts
+            await self.cluster.do(self._request(rng, name))
+            for host in self.cluster.heads[:2]:
+                await self.cluster.do(attach(host, name, also=True))
         await super()._storm()
 
     def _more(self) -> list[asyncio.Task[None]]:

@@ -208,7 +208,8 @@ def test_pool_takes_another_class_rather_than_block_writes() -> None:
         await cluster.do(create("v", 96, thin=True))
         assert classes_of(cluster) == {"ssd"}
         await cluster.attach()
-        await fill(cluster)
+        writes = cluster.spawn(fill(cluster))
+        await cluster.until("all writes complete", 300, writes.done)
         assert classes_of(cluster) == {"ssd", "hdd"}
         assert await is_reported_outside(cluster)
 

@@ -88,7 +88,7 @@ MUTANTS = (
         "QEMU 7.2 gets I/O threads, and aborts when a connection is closed",
         "vastskyd/transports/nbd/io_threads.py",
         ("    return major_version(version) >= _FIRST_SAFE_MAJOR\n", "    return True\n"),
-        "tests/transports/test_io_threads.py",
+        "tests/transports/test_io_threads.py::test_only_known_good_versions_get_threads",
     ),
     mutant(
         "hung-disk-stalls-all-exports",

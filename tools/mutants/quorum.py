@@ -1,7 +1,7 @@
 """Mutants of the quorum rule: which legs a write is on before it is acknowledged, and which ones
 recovery begins with."""
 
-from tools.mutants.mutant import mutant
+from tools.mutants.mutant import Mutant, mutant
 
 _QUORUM = "vastskyd/model/state/quorum.py"
 _LAYOUT = "vastskyd/head/planning/layouts/raid1.py"
@@ -54,7 +54,7 @@ MUTANTS = (
         "a head lets go of a leg that is being replaced while another is in trouble",
         _ARRAY,
         ("return sum(other in rest for other in in_sync) >= copies and", "return"),
-        "tests/head/test_assembly_sequences.py::test_dropping_legs_keeps_the_requested_number_of_copies",
+        "tests/head/test_assembly_sequences.py::test_leaving_leg_stays_while_another_copy_has_failed",
     ),
     mutant(
         "quorum-cut-off-leg-gets-a-path",
@@ -98,12 +98,15 @@ MUTANTS = (
         f"{_STEPS}::test_write_needs_a_quorum_with_and_without_joining_legs",
         f"{_RULE}::test_event_orders_from_every_set",
     ),
-    mutant(
+    Mutant(
         "quorum-assemble-from-one",
         "a head assembles an array from fewer legs than the recovery quorum",
         _ARRAY,
-        ("need = recovery_quorum(len(committed), parity, in_doubt=in_doubt)", "need = 1"),
-        f"{_AT_HEAD}::test_an_array_is_assembled_from_a_recovery_quorum",
+        (
+            ("need = recovery_quorum(len(committed), parity, in_doubt=in_doubt)", "need = 1"),
+            ("parity or has_all_writes(len(committed), found, suspect)", "True"),
+        ),
+        (f"{_AT_HEAD}::test_an_array_is_assembled_from_a_recovery_quorum",),
     ),
     mutant(
         "quorum-assemble-at-once",
