@@ -111,6 +111,12 @@ class LabWorld:
     async def fail_path(self, device: str) -> None:
         await self._load(device, f"0 {self._tables[device].split()[1]} error")
 
+    async def fail_flushes(self, device: str) -> None:
+        """An error table will not do: it has no write cache, so its flushes succeed
+        (io_err_ctr in drivers/md/dm-target.c)."""
+        _, sectors, _, *place = self._tables[device].split()
+        await self._load(device, f"0 {sectors} flakey {' '.join(place)} 0 3600 1 error_writes")
+
     async def refuse_writes(self, device: str, offset_bytes: int) -> None:
         """A loop device over a file that has no room: BLK_STS_NOSPC, which is no path's error to
         dm-multipath, as BLK_STS_MEDIUM is none (blk_path_error, include/linux/blk_types.h)."""
@@ -291,7 +297,7 @@ class LabWorld:
         """Takes everything down, whatever state a test left it in."""
         kernel = self.kernel
         for device in await kernel.dm.devices():
-            if "VASTSKY-LEG" in device.uuid:
+            if device.uuid.startswith(("VASTSKY-LEG", "VASTSKY-LINK")):
                 with contextlib.suppress(AssertionError):
                     await aside(f"dmsetup message {device.name} 0 fail_if_no_path")
         await self._take_down()

@@ -63,7 +63,7 @@ async def test_failed_flush_kills_the_writers_above_the_base(world: World) -> No
     (disk,) = await world.make_legs(1, SIZE)
     top = await make_use(world, disk)
     async with world.opened(top, to_write=True) as writer:
-        await world.fail_path(disk)
+        await world.fail_flushes(disk)
         await release(world)
         await eventually(lambda: not writer.lives())
     with pytest.raises(OSError):

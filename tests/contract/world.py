@@ -40,7 +40,10 @@ class World(Protocol):
         """Device files that read as zeros, apart from each other, fit to be a leg's path."""
 
     async def fail_path(self, device: str) -> None:
-        """From now on every I/O of a device of make_legs fails."""
+        """From now on every read and write of a device of make_legs fails."""
+
+    async def fail_flushes(self, device: str) -> None:
+        """From now on its writes and flushes fail."""
 
     async def refuse_writes(self, device: str, offset_bytes: int) -> None:
         """The disk below a device of make_legs works, but answers each write from there on with an

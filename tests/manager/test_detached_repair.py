@@ -4,7 +4,7 @@ import dataclasses
 
 import msgspec
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
@@ -248,9 +248,12 @@ conditions_of = st.tuples(*[st.sampled_from(list(ExtentCondition))] * 3)
 states_of = st.tuples(*[st.sampled_from(list(LegState))] * 3)
 disks_of = st.tuples(*[st.sampled_from([s for s in DiskState if s is not DiskState.ENROLLING])] * 3)
 online_of = st.tuples(*[st.booleans()] * 3)
+ALL_READY = (ExtentCondition.READY,) * 3
+SECOND_FAILED = (DiskState.ONLINE, DiskState.FAILED, DiskState.ONLINE)
 
 
 @given(states_of, conditions_of, disks_of, online_of, st.booleans(), st.booleans())
+@example((IN, IN, BEHIND), ALL_READY, SECOND_FAILED, (True,) * 3, True, True)
 def test_started_repairs_are_safe_and_useful(
     states: tuple[LegState, ...],
     conditions: tuple[ExtentCondition, ...],

@@ -82,6 +82,8 @@ class SimWorld:
     async def fail_path(self, device: str) -> None:
         self._media(device).failed = True
 
+    fail_flushes = fail_path
+
     async def refuse_writes(self, device: str, offset_bytes: int) -> None:
         refuse_writes(self._media(device), offset_bytes // GRAIN_BYTES)
 
