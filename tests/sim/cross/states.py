@@ -232,6 +232,8 @@ class _Running(State):
     operation: type[Operation]
     # What an operation that has to wait for this one says.
     words = ""
+    # Why this one may fail when another has intervened.
+    failures = "superseded|by a detach"
 
     @classmethod
     def applies(cls, setup: Setup) -> bool:
@@ -253,7 +255,7 @@ class _Running(State):
         if job is not None:
             async with asyncio.timeout(SETTLE_S):
                 job = await self.cluster.job(job)
-            if job.state is JobState.FAILED and re.search("superseded|by a detach", job.message):
+            if job.state is JobState.FAILED and re.search(self.failures, job.message):
                 return
             assert job.state is JobState.DONE, f"the first operation failed: {job.message}"
         await self._first.completed(job)
@@ -270,6 +272,8 @@ class Snapshotting(_Running):
 
 class Cloning(_Running):
     operation = operations.Clone
+    # A thin clone that needs more space is refused it for the same reasons as a new one.
+    failures = rf"{_Running.failures}|cannot get .* in maintenance"
 
 
 class BackingUp(_Running):
