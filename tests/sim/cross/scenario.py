@@ -172,8 +172,9 @@ class Scenario:
         self._choose_hosts()
         await cluster.attach(self.name, self.head)
         await self._add_users()
-        # A thin volume keeps unwritten blocks, so that later writes need space.
-        await self.overwrite(self.places[::4] if setup.thin else self.places)
+        # A thin volume keeps unwritten blocks, so that later writes need space. More writes here
+        # would make its pool grow to the full size at once.
+        await self.overwrite(self.places[::12] if setup.thin else self.places)
         cluster.spawn(self._keep_writing())
 
     async def _add_users(self) -> None:
