@@ -19,9 +19,9 @@ MUTANTS = (
     ),
     mutant(
         "invariant-writes-proceed",
-        "a pool does not grow on a host whose maintenance is still waiting",
+        "a pool does not grow while a host is down",
         "vastskyd/manager/state/pool_growth.py",
-        ("spaces + waiting, 1", "spaces + waiting[:0], 1"),
+        ("volume.copies, copies_min):", "volume.copies, volume.copies):"),
         _cell("two-hosts-thin/host-down/maintain-head"),
     ),
     mutant(

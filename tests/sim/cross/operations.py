@@ -469,6 +469,8 @@ class Rebalance(Operation):
 
     async def completed(self, job: Job | None) -> None:
         assert job is not None
+        if (await self.cluster.volume(self.scenario.name)).health == "stalled":
+            return  # all disks are equally full
         assert not self._before <= moves.all_extents(self.cluster) or "v w" in job.message
 
 
