@@ -12,9 +12,10 @@ from tests.sim.test_own_disks import read_hosts
 from tests.sim.test_returning_legs import GRAINS, content, host_of, segment
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import AttachmentState, Role
+from vastskyd.model.cluster.records import AttachmentState, Layout, Role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.write_cache import WriteCache
 
 BOTH = (Role.STORAGE, Role.HEAD)
@@ -311,3 +312,41 @@ def test_the_manager_gives_no_head_only_a_suspect_leg() -> None:
         assert cluster.state_of("v").attachment.state is AttachmentState.FENCING
 
     simulate(body, lambda: SimCluster(16, HOSTS, policy=PATIENT))
+
+
+async def reboot_head_during_io_errors(cluster: SimCluster, head: str, storage: str) -> FakeMedia:
+    """Returns the disk of `storage`, which fails all requests while the head assembles the
+    volume."""
+    cluster.world.power_cut(head)
+    media = cluster.world.hosts[storage].media[0]
+    media.failed = True
+    cluster.power_on(head)
+    await asyncio.sleep(20)
+    return media
+
+
+def test_an_indispensable_leg_is_tried_again_after_io_errors() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create(size_bytes=GRAINS * MIB)
+        await cluster.attach(head="a")
+        assert await cluster.checker.write("a", "v", 0)
+        media = await reboot_head_during_io_errors(cluster, "a", "b")
+        assert not cluster.world.hosts["a"].has_volume("v")
+        media.failed = False
+        await cluster.until("attached", 120, lambda: cluster.world.hosts["a"].has_volume("v"))
+        await cluster.checker.read_all("a", "v")
+
+    simulate(body, lambda: SimCluster(3, HOSTS, policy=PATIENT))
+
+
+@pytest.mark.parametrize("layout", [Layout.RAID1, Layout.MIRROR])
+def test_a_leg_with_io_errors_does_not_block_the_assembly(layout: Layout) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=GRAINS * MIB, layout=layout))
+        await cluster.attach(head="h")
+        assert await cluster.checker.write("h", "v", 0)
+        await reboot_head_during_io_errors(cluster, "h", "b")
+        await cluster.until("attached", 120, lambda: cluster.world.hosts["h"].has_volume("v"))
+        await cluster.checker.read_all("h", "v")
+
+    simulate(body, lambda: SimCluster(3, {**HOSTS, "h": ((Role.HEAD,), 0)}, policy=PATIENT))

@@ -23,6 +23,8 @@ from vastskyd.ports.transport import LegPath
 # A second I/O error within this time, over a new connection, is blamed on the disk.
 _STRIKE_MEMORY_S = 60.0
 _TRY_AGAIN_S = 5.0
+# Enough for a slow host to assemble a segment without a broken leg, if the others suffice.
+_ASSEMBLY_S = 30.0
 # For legs on hosts in maintenance, which are expected to be switched off.
 _MAINTENANCE_TIMEOUT_S = 0.5
 # A path that fails again within this time does not count as recovered: it only lasted until the
@@ -129,6 +131,7 @@ class LegMonitor:
         cut: list[str] = []
         revive: list[LegName] = []
         alone, last = _without_copies(desired), _last_of_their_set(desired, observed)
+        unassembled = _unassembled(desired, observed)
         self._with_parity = _with_parity(desired)
         self._in_maintenance = _in_maintenance(desired) - alone - last
         for extent, leg in observed.legs.items():
@@ -137,8 +140,11 @@ class LegMonitor:
             if (lost := _lost_cache(watched, leg, observed, lost_caches)) is not None:
                 failures[extent] = lost
                 continue
-            if watched.broken and extent in alone and not leg.queues_io:
-                # Its users got errors. There is no other leg to use, so it is retried.
+            is_needed = extent in alone or (
+                extent in unassembled and now_s - (watched.struck_s or 0.0) >= _ASSEMBLY_S
+            )
+            if watched.broken and is_needed and not leg.queues_io:
+                # Its I/O has failed. The segment cannot do without it, so it is retried.
                 watched = self._watched[extent, leg.name.epoch] = _Watched()
             if watched.broken and extent in last and self._try_again(watched, leg, now_s):
                 revive.append(leg.name)
@@ -267,6 +273,18 @@ def _last_of_their_set(desired: HeadDesiredState, observed: ObservedDevices) -> 
                 if len(working - {leg.name.extent}) < segment.parity.data_legs
             ]
     return frozenset(found)
+
+
+def _unassembled(desired: HeadDesiredState, observed: ObservedDevices) -> frozenset[ExtentId]:
+    """Returns the legs of the segments that have neither an array nor a mirror."""
+    return frozenset(
+        leg.extent
+        for spec in desired.volumes
+        for segment in spec.active_segments()
+        if observed.array(spec.id, segment) is None
+        and (spec.id, segment.index) not in observed.mirrors
+        for leg in segment.legs
+    )
 
 
 def _with_parity(desired: HeadDesiredState) -> frozenset[ExtentId]:

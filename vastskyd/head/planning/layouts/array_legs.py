@@ -125,12 +125,12 @@ def legs_to_start(
     spec, observed = draft.spec, draft.observed
     # Nothing writes to an array that is not assembled, and mdadm may hang on queued I/O.
     for leg in segment.spec.legs:
-        held = observed.legs.get(leg.extent)
+        held, failure = observed.legs.get(leg.extent), draft.failures.get(leg.extent)
         if (
-            leg.extent in draft.failures
+            failure is not None
             and held is not None
             and held.queues_io
-            and not observed.live_paths(leg.extent, spec.epoch)
+            and (failure.broken or not observed.live_paths(leg.extent, spec.epoch))
         ):
             draft.actions.append(StopQueueing(held.name))
     committed = [leg for leg in segment.spec.legs if leg.state in segment.assembled_states()]
