@@ -53,6 +53,20 @@ def test_a_write_waits_no_longer_than_ten_seconds(seed: int) -> None:
     simulate(body, lambda: SimCluster(seed, THREE_MANAGERS))
 
 
+def test_refusal_because_of_an_unreachable_host_is_not_mistaken_for_a_lost_answer() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create()
+        dead = next(name for name in ("m1", "m2") if name != leader(cluster))
+        cluster.world.power_cut(dead)
+        await asyncio.sleep(20)
+        request = requests.AttachVolume(volume="v", head=NodeId(dead))
+        with pytest.raises(UnreachableError, match=f"node {dead} is unreachable"):
+            async with asyncio.timeout(DECIDED_S):
+                await cluster.members[leader(cluster)].forward(request)
+
+    simulate(body, lambda: SimCluster(1, THREE_MANAGERS))
+
+
 def test_request_during_a_leader_failure_runs_once() -> None:
     async def body(cluster: SimCluster) -> None:
         for number in range(6):
