@@ -460,18 +460,31 @@ class Rebalance(Operation):
         if not self.scenario.setup.is_large:
             for disk in range(len(cluster.state().disks)):
                 await cluster.create(f"ballast{disk}", 96 * MIB, copies=1)
+            await self._delete_ballast_of_other()
         self._before = moves.all_extents(cluster)
+        old = set(cluster.state().disks)
         for host in cluster.heads:
             await moves.add_disk(cluster, host)
+        self._new = set(cluster.state().disks) - old
+
+    async def _delete_ballast_of_other(self) -> None:
+        """Only copies there would be a reason to refuse its maintenance."""
+        state, scenario = self.cluster.state(), self.scenario
+        for volume in list(state.volumes.values()):
+            node = state.disk_of(volume.segments[0].legs[0].extent).node
+            if volume.name.startswith("ballast") and node == scenario.other != scenario.head:
+                await self.cluster.delete(volume.name)
 
     async def start(self) -> Job:
+        # A state that allocates space may have balanced the disks.
+        extents = self.cluster.state().extents.values()
+        self._must_move = not any(each.disk in self._new for each in extents)
         return await self.cluster.start_job(requests.Rebalance())
 
     async def completed(self, job: Job | None) -> None:
         assert job is not None
-        if (await self.cluster.volume(self.scenario.name)).health == "stalled":
-            return  # all disks are equally full
-        assert not self._before <= moves.all_extents(self.cluster) or "v w" in job.message
+        has_moved = not self._before <= moves.all_extents(self.cluster)
+        assert has_moved or "v w" in job.message or not self._must_move, job.message
 
 
 class ChangeClass(Operation):

@@ -11,6 +11,7 @@ from tests.sim.cross.scenario import SETTLE_S, Scenario, Setup
 from tests.sim.invariants import NOTICED_S
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
@@ -218,7 +219,8 @@ class PoolFull(State):
     async def _largest_bytes(self) -> int:
         request = requests.ExplainPlacement(size_bytes=16 * MIB, copies=self.scenario.setup.mirrors)
         placement: views.Placement = await self.cluster.ask(request)
-        return placement.largest_bytes
+        header_bytes = HEADER_BYTES if self.cluster.encrypted else 0
+        return max(0, placement.largest_bytes - header_bytes)
 
     async def end(self) -> None:
         for name in self._fillers:
