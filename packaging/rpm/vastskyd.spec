@@ -241,7 +241,7 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
-* Fri Dec 25 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
+* Sun Dec 27 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
 - Add RAID 5 and RAID 6 across hosts, with online widening and conversion
 - Add S3 object stores, in the cluster or standalone
 - Zero free space in the background, so that volumes are created at once
