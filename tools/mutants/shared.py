@@ -80,7 +80,7 @@ MUTANTS = (
     _shared(
         "move-with-full-pool",
         "a hand-over begins although the old head cannot complete its writes",
-        "vastskyd/manager/rules/hand_over.py",
+        "vastskyd/manager/rules/hand_over_checks.py",
         (" and pool.condition is PoolCondition.FULL:", " and False:"),
         f"{_FAULTS}full_pool_holds_all_users_and_the_move",
     ),

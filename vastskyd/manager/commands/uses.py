@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import msgspec
 
 from vastskyd.manager.commands.copies import check_reported, older_release
-from vastskyd.manager.rules.hand_over import can_take_over
+from vastskyd.manager.rules.hand_over_checks import can_take_over
 from vastskyd.manager.rules.managers import managers_of
 from vastskyd.manager.rules.uses import end_attach_jobs, withdraw_use
 from vastskyd.manager.state.context import PlanningContext

@@ -1,6 +1,6 @@
 """Builds the specs and the views of the uses of shared volumes."""
 
-from vastskyd.manager.rules.hand_over import hand_over_obstacle
+from vastskyd.manager.rules.hand_over_checks import hand_over_obstacle
 from vastskyd.manager.rules.uses import awaited_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec

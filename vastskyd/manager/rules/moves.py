@@ -103,8 +103,10 @@ def why_unmovable(context: PlanningContext, volume: Volume, segment: Segment) ->
     if any(len(attempts.get(leg.extent, ())) >= ATTEMPTS_MAX for leg in segment.legs):
         return f"a move has failed {ATTEMPTS_MAX} times"
     legs = [leg for each in with_journals(volume, [segment]) for leg in each.legs]
-    if segment.change is None and any(_needs_replacement(context, leg) for leg in legs):
-        return "a leg has to be replaced first"
+    lost = next((leg for leg in legs if _needs_replacement(context, leg)), None)
+    if segment.change is None and lost is not None:
+        node = context.node_of(lost.extent)
+        return f"a leg{f' on {node}' if node else ''} has to be replaced first"
     return ""
 
 

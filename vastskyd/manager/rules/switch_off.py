@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
+from vastskyd.manager.rules.hand_over_checks import hand_over_obstacle
 from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.managers import managers_of
 from vastskyd.manager.rules.migration import volumes_without_space
@@ -91,7 +92,8 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     for volume in context.volumes():
         on = volume.attachment
         if on is not None and on.head == node.id and volume.move_to is not None:
-            yield f"volume {volume.name} waits to move to {volume.move_to}"
+            why = hand_over_obstacle(context, volume, volume.move_to)
+            yield f"volume {volume.name} waits to move to {volume.move_to}{why and f': {why}'}"
         elif on is not None and volume.moved_from == node.id != on.head:
             yield f"volume {volume.name} is moving to {on.head}"
         elif on is not None and volume.shared and on.then == node.id and not on.mending:

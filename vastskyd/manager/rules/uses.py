@@ -7,7 +7,7 @@ several users names its node; the others are the attachment's jobs.
 import msgspec
 
 from vastskyd.manager.rules.attachment import attach_on, begin_detach, is_interrupted, next_standby
-from vastskyd.manager.rules.hand_over import can_take_over
+from vastskyd.manager.rules.hand_over_checks import can_take_over
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import (
