@@ -111,6 +111,7 @@ class RollBack(Operation):
 
     async def prepare(self) -> None:
         scenario = self.scenario
+        self.needs_hosts = scenario.setup.shared  # each of them has to detach it
         await scenario.checker.snapshots.make(scenario.name, "base")
         self.expected.snapshots.append("base")
         await self.cluster.do(requests.AttachSnapshot(volume=scenario.name, snapshot="base"))
@@ -131,6 +132,8 @@ class RollBack(Operation):
             async with asyncio.timeout(SETTLE_S):
                 detach = await cluster.job(detach)
             if detach.state is JobState.FAILED:
+                if scenario.setup.shared:  # the reachable users have detached it
+                    await cluster.do(requests.AttachVolume(volume="v", head=head, also=True))
                 raise BusyError(detach.message)
             asked_s = scenario.world.now_s()
             try:
@@ -460,20 +463,11 @@ class Rebalance(Operation):
         if not self.scenario.setup.is_large:
             for disk in range(len(cluster.state().disks)):
                 await cluster.create(f"ballast{disk}", 96 * MIB, copies=1)
-            await self._delete_ballast_of_other()
         self._before = moves.all_extents(cluster)
         old = set(cluster.state().disks)
         for host in cluster.heads:
             await moves.add_disk(cluster, host)
         self._new = set(cluster.state().disks) - old
-
-    async def _delete_ballast_of_other(self) -> None:
-        """Only copies there would be a reason to refuse its maintenance."""
-        state, scenario = self.cluster.state(), self.scenario
-        for volume in list(state.volumes.values()):
-            node = state.disk_of(volume.segments[0].legs[0].extent).node
-            if volume.name.startswith("ballast") and node == scenario.other != scenario.head:
-                await self.cluster.delete(volume.name)
 
     async def start(self) -> Job:
         # A state that allocates space may have balanced the disks.

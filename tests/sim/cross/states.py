@@ -142,7 +142,8 @@ class InMaintenance(_WithoutOther):
     """The host may be switched off, and is still on."""
 
     async def begin(self) -> None:
-        await self.cluster.do(requests.MaintainNode(node=NodeId(self.scenario.other)))
+        force = self.cluster.state().volume_named("ballast0") is not None  # it has a single copy
+        await self.cluster.do(requests.MaintainNode(node=NodeId(self.scenario.other), force=force))
 
     async def end(self) -> None:
         self.cluster.power_on(self.scenario.other)
@@ -196,6 +197,8 @@ class PoolFull(State):
     def reason(self, operation: Operation) -> str:
         if isinstance(operation, operations.RollBack):
             return "in use"  # by the writes that wait
+        if isinstance(operation, operations.MaintainHead) and self.scenario.setup.shared:
+            return "space|room|full"  # the hand-over waits for the writes
         return "space|room|full" if operation.needs_space else ""
 
     async def begin(self) -> None:
