@@ -63,6 +63,7 @@ DEFAULT_SAMPLE = {
     "three-hosts-raid5/healthy/widen": REFUSED,
     "two-hosts-shared/moving/snapshot": DONE,
     "three-managers-shared/host-down/move": DONE,
+    "three-managers-shared/changing-managers/maintain-head": DONE,
 }
 # These complete the sample, but take several seconds each.
 LONG_SAMPLE = {

@@ -78,6 +78,9 @@ class Raid1Array(FakeArray):
         await self.flush_supers()
         if not any(member in whole for member in written):
             raise IoError(f"{self.name}: no leg took the write")
+        for member in self._recovering():
+            if member not in targets:  # it was added meanwhile
+                member.todo |= 1 << bio.grain
         if self.degraded():
             self.needed |= 1 << bio.grain
         else:
@@ -159,6 +162,7 @@ class Raid1Array(FakeArray):
                     break
                 self.need_resync = 0
             elif recovering := self._recovering():
+                await self._await_earlier_writes()
                 todo = 0
                 for member in recovering:
                     todo |= member.todo
@@ -175,6 +179,13 @@ class Raid1Array(FakeArray):
         self.sync_action = "idle"
         self.kernel.notify()
         self._poke()
+
+    async def _await_earlier_writes(self) -> None:
+        """They may add to the bitmap, so a recovery waits for them (drivers/md/md.c,
+        md_sync_position)."""
+        for grain in [grain for grain, count in self._writing.items() if count]:
+            async with self._grain_lock(grain):
+                pass
 
     async def _differs(self, grain: int) -> bool:
         found = set()
