@@ -62,6 +62,7 @@ DEFAULT_SAMPLE = {
     "three-hosts-write-back/host-down/cache": DONE,
     "three-hosts-raid5/healthy/widen": REFUSED,
     "two-hosts-shared/moving/snapshot": DONE,
+    "two-hosts-shared/moving/maintain-peer": DONE,
     "three-managers-shared/host-down/move": DONE,
     "three-managers-shared/changing-managers/maintain-head": DONE,
 }

@@ -103,6 +103,11 @@ class _WithoutOther(State):
 class HostJustDied(_WithoutOther):
     """The cluster has not noticed yet."""
 
+    def reason(self, operation: Operation) -> str:
+        if isinstance(operation, operations.Move):  # its head sees only that a flush is late
+            return f"{super().reason(operation)}|writes wait for a leg"
+        return super().reason(operation)
+
     async def begin(self) -> None:
         self.world.power_cut(self.scenario.other)
 

@@ -90,13 +90,14 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
         if volume.attachment is not None and volume.attachment.then is not None:
             yield f"volume {volume.name} is moving to {volume.attachment.then}"
     for volume in context.volumes():
-        on = volume.attachment
-        if on is not None and on.head == node.id and volume.move_to is not None:
+        if (on := volume.attachment) is None:
+            continue
+        if on.head == node.id and volume.move_to is not None:
             why = hand_over_obstacle(context, volume, volume.move_to)
             yield f"volume {volume.name} waits to move to {volume.move_to}{why and f': {why}'}"
-        elif on is not None and volume.moved_from == node.id != on.head:
+        elif volume.moved_from not in (None, on.head) and node.id in (volume.moved_from, on.head):
             yield f"volume {volume.name} is moving to {on.head}"
-        elif on is not None and volume.shared and on.then == node.id and not on.mending:
+        elif volume.shared and on.then == node.id and not on.mending:
             yield f"volume {volume.name} is moving to {on.then}"
     if plan.empty:
         yield from _remaining_data(context, node)
