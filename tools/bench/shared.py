@@ -4,7 +4,7 @@ The targets: on its head it reaches 0.9 of the other's speed, and a hand-over pa
 than it takes to detach the other and attach it elsewhere.
 """
 
-import time
+import json
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -36,9 +36,10 @@ def run(debs: Sequence[Path], rounds: int, encryption: str) -> None:
         cluster.ctl(f"volume attach {SHARED} {second} --also", 300)
         cluster.ctl(f"volume attach {REMOTE} {first} --also", 300)
         compare_moves(cluster, rounds)
-        for name, head in ((PLAIN, first), (SHARED, first)):
-            if cluster.volume(name).head != head:
-                cluster.ctl(f"volume {'move' if name == SHARED else 'attach'} {name} {head}", 300)
+        if cluster.volume(SHARED).head != first:
+            reattach_s(cluster)
+            cluster.ctl(f"volume move {SHARED} {first}", 300)
+        for name in (PLAIN, SHARED):
             cluster.healthy(name, limit_s=300)
         stop_daemons(lab)
         devices = {
@@ -63,10 +64,14 @@ def compare_moves(cluster: Cluster, rounds: int) -> None:
 
 
 def reattach_s(cluster: Cluster) -> float:
-    """One request does both, so that the command's own start is counted only once."""
-    target, begun = _other_head(cluster, PLAIN), time.monotonic()
-    cluster.ctl(f"volume attach {PLAIN} {target}", 300)
-    return time.monotonic() - begun
+    """Returns the duration of the two jobs, without the start of the commands."""
+    target = _other_head(cluster, PLAIN)
+    for words in (f"detach {PLAIN}", f"attach {PLAIN} {target}"):
+        cluster.ctl(f"volume {words}", 300)
+    jobs = json.loads(cluster.ctl("job list --json").stdout)["jobs"]
+    latest = sorted((job for job in jobs if job["about"] == PLAIN), key=lambda job: job["ended_s"])
+    assert [job["kind"] for job in latest[-2:]] == ["detach", "attach"], latest
+    return sum(job["ended_s"] - job["started_s"] for job in latest[-2:])
 
 
 def pause_s(cluster: Cluster) -> float:
