@@ -5,6 +5,7 @@ than it takes to detach the other and attach it elsewhere.
 """
 
 import json
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -36,8 +37,9 @@ def run(debs: Sequence[Path], rounds: int, encryption: str) -> None:
         cluster.ctl(f"volume attach {SHARED} {second} --also", 300)
         cluster.ctl(f"volume attach {REMOTE} {first} --also", 300)
         compare_moves(cluster, rounds)
-        if cluster.volume(SHARED).head != first:
+        if cluster.volume(PLAIN).head != first:
             reattach_s(cluster)
+        if cluster.volume(SHARED).head != first:
             cluster.ctl(f"volume move {SHARED} {first}", 300)
         for name in (PLAIN, SHARED):
             cluster.healthy(name, limit_s=300)
@@ -51,27 +53,50 @@ def run(debs: Sequence[Path], rounds: int, encryption: str) -> None:
 
 
 def compare_moves(cluster: Cluster, rounds: int) -> None:
-    contenders = {PLAIN: lambda: reattach_s(cluster), SHARED: lambda: pause_s(cluster)}
+    contenders = {
+        PLAIN: lambda: reattach_s(cluster),
+        "hand-over of an idle volume": lambda: (idle_move_s(cluster),),
+        "longest write during a hand-over": lambda: (pause_s(cluster),),
+    }
     took = interleave(contenders, rounds)
-    print(
-        f"== changing the head; median (range) of {rounds} rounds",
-        f"detach and attach: {spread(took[PLAIN], 1)} s",
-        f"longest write during a hand-over: {spread(took[SHARED], 1)} s,"
-        f" {spread(ratios(took[SHARED], took[PLAIN]))} of that",
-        sep="\n    ",
-        flush=True,
-    )
+    commands, jobs = zip(*took.pop(PLAIN), strict=True)
+    print(f"== changing the head; median (range) of {rounds} rounds")
+    print(f"    detach and attach: {spread(commands, 1)} s; their jobs: {spread(jobs, 1)} s")
+    for name, results in took.items():
+        seconds = [each for (each,) in results]
+        print(
+            f"    {name}: {spread(seconds, 1)} s, {spread(ratios(seconds, commands))} of the"
+            f" commands, {spread(ratios(seconds, jobs))} of their jobs",
+            flush=True,
+        )
 
 
-def reattach_s(cluster: Cluster) -> float:
-    """Returns the duration of the two jobs, without the start of the commands."""
+def reattach_s(cluster: Cluster) -> tuple[float, float]:
+    """Returns the time from the start of the detach to the end of the attach, and the part of it
+    in which their jobs ran. The rest is mostly the start of the second command."""
     target = _other_head(cluster, PLAIN)
     for words in (f"detach {PLAIN}", f"attach {PLAIN} {target}"):
         cluster.ctl(f"volume {words}", 300)
+    (detach_s, detached_s), (attach_s, attached_s) = _job_times(cluster, PLAIN)[-2:]
+    return attached_s - detach_s, (detached_s - detach_s) + (attached_s - attach_s)
+
+
+def idle_move_s(cluster: Cluster) -> float:
+    """Returns the time until the former head can read again. Without queued I/O, dm-multipath uses
+    no CPU: it resubmits that in a loop (__multipath_queue_bio in drivers/md/dm-mpath.c)."""
+    target = _other_head(cluster, SHARED)
+    (former,) = set(HEADS) - {target}
+    cluster.ctl(f"volume move {SHARED} {target}", 300)
+    begun = time.monotonic()
+    cluster[former].run(f"dd if=/dev/vastsky/{SHARED} of=/dev/null bs=4k count=1 iflag=direct", 120)
+    reconnect_s = time.monotonic() - begun
+    started_s, ended_s = _job_times(cluster, SHARED)[-1]
+    return ended_s - started_s + reconnect_s
+
+
+def _job_times(cluster: Cluster, volume: str) -> list[tuple[float, float]]:
     jobs = json.loads(cluster.ctl("job list --json").stdout)["jobs"]
-    latest = sorted((job for job in jobs if job["about"] == PLAIN), key=lambda job: job["ended_s"])
-    assert [job["kind"] for job in latest[-2:]] == ["detach", "attach"], latest
-    return sum(job["ended_s"] - job["started_s"] for job in latest[-2:])
+    return sorted((job["started_s"], job["ended_s"]) for job in jobs if job["about"] == volume)
 
 
 def pause_s(cluster: Cluster) -> float:
