@@ -48,6 +48,9 @@ async def test_io_waits_between_two_bases(world: World) -> None:
     base = await device_of(world, BaseName(VOLUME, 1).dm_name())
     assert base is not None
     assert base.slaves == ()
+    link = await device_of(world, LINK.dm_name())
+    assert link is not None
+    assert link.suspended
     write = asyncio.ensure_future(world.write(top, MIB, BLOCK))
     flush = asyncio.ensure_future(world.flush(top))
     assert await held(write)

@@ -234,7 +234,9 @@ def _top(use: UseName, device: DmDevice) -> ObservedVolume:
 def _link(device: DmDevice, status: MultipathStatus) -> ObservedLink:
     path, condition = status.paths[0] if status.paths else ("", PathCondition.FAILED)
     failed = condition is PathCondition.FAILED
-    return ObservedLink(device.device, path, failed, status.queues_io, device.size_bytes)
+    return ObservedLink(
+        device.device, path, failed, status.queues_io, device.size_bytes, device.suspended
+    )
 
 
 def _clone_sources(devices: tuple[DmDevice, ...]) -> dict[VolumeId, dict[str, int]]:

@@ -152,7 +152,7 @@ def next_use_actions(use: ObservedUse, observed: ObservedDevices) -> tuple[Devic
     """Returns the next actions for a use of a shared volume. One that is open and works stays."""
     link, base = use.link, observed.volumes.get(use.name.volume)
     devices = [path.device for path in use.paths if path.alive] + ([base.device] if base else [])
-    works = link is not None and not link.failed and any(map(link.uses, devices))
+    works = link is not None and any(map(link.works_through, devices))
     is_open = use.top is not None and use.top.open_count > 0
     return () if is_open and works else plan_removal(use, force=is_open)
 

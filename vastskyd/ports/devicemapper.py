@@ -122,6 +122,10 @@ class DeviceMapper(Protocol):
     async def hold_leg(self, name: MultipathName) -> None:
         """Fails all paths of the leg, so that its I/O is queued. It does not wait for I/O."""
 
+    async def suspend_leg(self, name: MultipathName) -> None:
+        """Suspends a leg that has no working path until it gets another table. Its I/O then waits
+        without using the CPU. A leg that does not queue I/O is left alone."""
+
     async def retry_leg(self, name: MultipathName) -> None:
         """Reinstates failed paths and retries queued I/O."""
 

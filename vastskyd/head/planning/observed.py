@@ -69,9 +69,13 @@ class ObservedLink(msgspec.Struct, frozen=True):
     failed: bool
     queues_io: bool
     size_bytes: int
+    suspended: bool = False
 
     def uses(self, device: str) -> bool:
         return self.path == kernel_name(device)
+
+    def works_through(self, device: str) -> bool:
+        return self.uses(device) and not (self.failed or self.suspended)
 
 
 class ObservedUse(msgspec.Struct, frozen=True):

@@ -17,6 +17,17 @@ class SetUpLink(DeviceAction, frozen=True):
         await kernel.dm.ensure_leg(self.name, (self.path,), self.size_bytes)
 
 
+class SuspendLink(DeviceAction, frozen=True):
+    """Suspends a link whose path is gone, until SetUpLink or FailLink. Otherwise dm-multipath would
+    occupy a CPU with resubmitting its queued I/O (__multipath_queue_bio in drivers/md/dm-mpath.c).
+    """
+
+    name: LinkName
+
+    async def run(self, kernel: Kernel) -> None:
+        await kernel.dm.suspend_leg(self.name)
+
+
 class RetryLink(DeviceAction, frozen=True):
     """Sends the queued I/O to the link's path again."""
 
@@ -99,3 +110,4 @@ class ReleaseBase(FailBase, frozen=True):
             await EndWriters(self.dm_name).run(kernel)
             await FailLink(self.link).run(kernel)
         await super().run(kernel)
+        await SuspendLink(self.link).run(kernel)

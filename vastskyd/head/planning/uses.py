@@ -31,6 +31,7 @@ from vastskyd.head.planning.use_actions import (
     RemoveLink,
     RetryLink,
     SetUpLink,
+    SuspendLink,
 )
 from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.device_names import PathName, volume_dm_name
@@ -89,7 +90,9 @@ def plan_use(
     actions = _disconnect(seen, cut, keep=path)
     if path is not None:
         actions += _plan_link(spec, seen, path, has_retried=has_retried)
-    works = link is not None and path is not None and link.uses(path.device) and not link.failed
+    elif link is not None and link.queues_io and not link.suspended and _has_dead_path(seen, link):
+        actions.append(SuspendLink(seen.name.link()))
+    works = link is not None and path is not None and link.works_through(path.device)
     if not spec.attached and top is not None:
         actions.append(UnmapVolume(top.dm_name, force=False))
     elif link is not None and works and not actions:
@@ -134,6 +137,10 @@ def _disconnect(
     return [Disconnect(path.device) for path in others if (path.device, path.name) not in cut]
 
 
+def _has_dead_path(seen: ObservedUse, link: ObservedLink) -> bool:
+    return any(link.uses(path.device) and not path.alive for path in seen.paths)
+
+
 def _plan_link(
     spec: UseSpec, seen: ObservedUse, path: _Path, *, has_retried: bool
 ) -> list[DeviceAction]:
@@ -141,8 +148,10 @@ def _plan_link(
     which programs have to see."""
     link, name = seen.link, seen.name.link()
     size_bytes = max(min(spec.size_bytes, path.size_bytes), link.size_bytes if link else 0)
-    if link is None or not (
-        link.uses(path.device) and link.queues_io and link.size_bytes == size_bytes
+    if (
+        link is None
+        or link.suspended
+        or not (link.uses(path.device) and link.queues_io and link.size_bytes == size_bytes)
     ):
         return [SetUpLink(name, path.device, size_bytes)]
     if link.failed:

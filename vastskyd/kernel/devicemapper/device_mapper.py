@@ -82,6 +82,9 @@ class LinuxDeviceMapper:
     async def hold_leg(self, name: MultipathName) -> None:
         await self.change(name.dm_name(), "hold", partial(_set_paths, name, PathCondition.FAILED))
 
+    async def suspend_leg(self, name: MultipathName) -> None:
+        await self.change(name.dm_name(), "suspend", partial(_suspend_leg, name))
+
     async def retry_leg(self, name: MultipathName) -> None:
         await self.change(name.dm_name(), "retry", partial(_set_paths, name, PathCondition.ACTIVE))
 
@@ -255,6 +258,13 @@ def _set_paths(name: MultipathName, wanted: PathCondition) -> None:
     for number, state in _conditions(name):
         if state is not wanted:
             ioctl.call(Command.TARGET_MESSAGE, name.dm_name(), message=f"{verb} {number}")
+
+
+def _suspend_leg(name: MultipathName) -> None:
+    table = tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid()))
+    if table is not None and table.queues_io:
+        flags = Flag.SUSPEND | Flag.NOFLUSH | Flag.SKIP_LOCKFS
+        ioctl.call(Command.DEV_SUSPEND, name.dm_name(), flags=flags)
 
 
 def _swap_for_error(name: str) -> None:

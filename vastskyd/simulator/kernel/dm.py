@@ -411,7 +411,7 @@ class FakeDm:
         """
         table = block.table
         same = isinstance(table, MultipathTable) and table.queues_io and table.paths == paths
-        return same and block.size_bytes == size_bytes
+        return same and block.size_bytes == size_bytes and not block.suspended
 
     async def leg_status(self, name: MultipathName) -> MultipathStatus:
         async with self._door.step("dm.leg_status"):
@@ -431,6 +431,13 @@ class FakeDm:
             if isinstance(block.table, MultipathTable):
                 block.table.failed |= dict.fromkeys(path.name for path in block.table.paths)
                 self._kernel.notify()
+
+    async def suspend_leg(self, name: MultipathName) -> None:
+        async with self._door.step("dm.suspend_leg"):
+            block = self._leg(name)
+            if isinstance(block.table, MultipathTable) and block.table.queues_io:
+                what, key = f"suspend {name.dm_name()}", f"dm:{name}"
+                await self._kernel.call(what, block.suspend(), CALL_TIMEOUT_S, exclusive_key=key)
 
     async def retry_leg(self, name: MultipathName) -> None:
         async with self._door.step("dm.retry_leg"):
