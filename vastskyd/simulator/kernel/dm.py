@@ -175,6 +175,7 @@ class DmBlock(Block):
         if not flush:
             self._push_back()
         while self._on_paths:
+            self._suspended = True  # a resume takes effect only after the suspend has returned
             await self._table_changed.wait()
 
     def _push_back(self) -> None:
