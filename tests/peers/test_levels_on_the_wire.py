@@ -8,7 +8,13 @@ import pytest
 from tests.peers.lab import BOUND_S, HOST, M1, S1, S2, Lab, until
 from vastskyd.model.api.requests import Done, ListVolumes
 from vastskyd.model.api.views import VolumeList
-from vastskyd.model.errors import BusyError, InvalidError, OlderReleaseError, UnreachableError
+from vastskyd.model.errors import (
+    BusyError,
+    InvalidError,
+    OlderReleaseError,
+    RefusedError,
+    UnreachableError,
+)
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.levels import OLDEST
 from vastskyd.model.protocol.peer_requests import EndPaths, Ping
@@ -64,6 +70,20 @@ async def test_older_release_is_detected(lab: Lab, monkeypatch: pytest.MonkeyPat
     with pytest.raises(OlderReleaseError, match="older release"):
         await head.hub.reach(S1, (HOST,), storage.hub.port, ASKED, BOUND_S)
     assert storage.seen == []
+
+
+@pytest.mark.parametrize(("level", "kind"), [(1, UnreachableError), (2, RefusedError)])
+async def test_refusals_are_marked_from_level_2(lab: Lab, level: int, kind: type) -> None:
+    async def refuse(_: Record) -> Record:
+        raise RefusedError("node s2 is unreachable")
+
+    manager, storage = await lab.pair()
+    manager.answer = refuse
+    session = manager.hub._sessions[S1]
+    session.peer = msgspec.structs.replace(session.peer, level=level)
+    with pytest.raises(UnreachableError, match="node s2") as caught:
+        await storage.hub.call(M1, Ping(), BOUND_S)
+    assert (type(caught.value), caught.value.code) == (kind, "Unreachable")
 
 
 async def test_older_release_gets_no_oversized_frame(lab: Lab) -> None:

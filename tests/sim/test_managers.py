@@ -60,9 +60,10 @@ def test_refusal_because_of_an_unreachable_host_is_not_mistaken_for_a_lost_answe
         cluster.world.power_cut(dead)
         await asyncio.sleep(20)
         request = requests.AttachVolume(volume="v", head=NodeId(dead))
-        with pytest.raises(UnreachableError, match=f"node {dead} is unreachable"):
-            async with asyncio.timeout(DECIDED_S):
-                await cluster.members[leader(cluster)].forward(request)
+        for host in (leader(cluster), "s1"):
+            with pytest.raises(UnreachableError, match=f"node {dead} is unreachable"):
+                async with asyncio.timeout(1):
+                    await cluster.members[host].forward(request)
 
     simulate(body, lambda: SimCluster(1, THREE_MANAGERS))
 

@@ -12,8 +12,6 @@ from vastskyd.model.errors import UnreachableError
 
 T = TypeVar("T")
 
-RESTARTING = "the manager is restarting"
-
 
 class EndedError(UnreachableError):
     """The change was not started, because the manager is being replaced."""
@@ -34,7 +32,7 @@ class ChangeQueue:
         await self._lock.acquire()
         if self._has_ended:
             self._lock.release()
-            raise EndedError(RESTARTING, hint="try again in a moment")
+            raise EndedError("the manager is restarting", hint="try again in a moment")
         task = asyncio.create_task(change(), name="change of the records")
         task.add_done_callback(self._finish)
         return await asyncio.shield(task)

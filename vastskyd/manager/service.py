@@ -28,6 +28,7 @@ from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
+from vastskyd.manager.event_log import log_event
 from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
@@ -45,10 +46,14 @@ from vastskyd.manager.store_queries import query_store
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.statistics import ShowStatistics
-from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import Severity
-from vastskyd.model.errors import DeniedError, InvalidError, NoSpaceError
+from vastskyd.model.errors import (
+    DeniedError,
+    InvalidError,
+    NoSpaceError,
+    RefusedError,
+    UnreachableError,
+)
 from vastskyd.model.ids import JobId, NodeId, VolumeId
 from vastskyd.model.metrics import Steps
 from vastskyd.model.protocol import peer_requests
@@ -364,7 +369,7 @@ class Manager:
                 k: s for k, s in self._job_timers.items() if _is_running(self._state, k[0])
             }
             for number in sorted(self._state.events.keys() - known.keys()):
-                _log_event(self._state.events[number])
+                log_event(self._state.events[number])
 
     # --- sending desired states ---------------------------------------------------------
 
@@ -490,6 +495,14 @@ class Manager:
 
     async def execute(self, request: Record) -> Record:
         """Executes any request of ADMIN_REQUESTS."""
+        try:
+            return await self._answer(request)
+        except UnreachableError as error:
+            if isinstance(error, EndedError) or self._store.error or self._is_connecting():
+                raise  # a retry may succeed, here or on the next leader
+            raise RefusedError(error.message, hint=error.hint) from error
+
+    async def _answer(self, request: Record) -> Record:
         if isinstance(request, requests.ChangeRequest):
             return await self._execute_change(request)
         if query := QUERIES.get(type(request)):
@@ -572,19 +585,6 @@ class Manager:
             async with asyncio.timeout(left_s), self._pass_done:
                 await self._pass_done.wait()
         return True
-
-
-_LEVELS = {
-    Severity.INFO: logging.INFO,
-    Severity.WARNING: logging.WARNING,
-    Severity.ERROR: logging.ERROR,
-}
-
-
-def _log_event(event: Event) -> None:
-    """Writes the event to the journal, with fields to search by."""
-    fields = {"VASTSKY_EVENT": event.kind, "VASTSKY_SUBJECT": event.subject}
-    log.log(_LEVELS[event.severity], "%s", event.message, extra=fields)
 
 
 def _is_running(state: Transaction, job: JobId) -> bool:

@@ -67,6 +67,13 @@ class UnreachableError(VastskyError):
     code = "Unreachable"
 
 
+class RefusedError(UnreachableError):
+    """The leader refused the request because another host is unreachable. Unlike a lost answer,
+    this is not retried. Users and older releases receive UnreachableError."""
+
+    peer_code: ClassVar[str] = "Refused"
+
+
 class NotLeadingError(VastskyError):
     """Another manager leads the cluster. The request was not carried out."""
 
@@ -135,7 +142,8 @@ BY_CODE = {kind.code: kind for kind in _ALL}
 
 def from_code(code: str, message: str, hint: str = "") -> VastskyError:
     """Returns the error with this code, or FailedError if the code is unknown."""
-    return BY_CODE.get(code, FailedError)(message, hint=hint)
+    kind = RefusedError if code == RefusedError.peer_code else BY_CODE.get(code, FailedError)
+    return kind(message, hint=hint)
 
 
 # msgspec does not wrap two Python errors: UnicodeDecodeError for text that is not UTF-8, and

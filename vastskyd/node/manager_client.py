@@ -4,9 +4,8 @@ import asyncio
 
 import msgspec
 
-from vastskyd.manager.change_queue import RESTARTING
 from vastskyd.model.api.requests import ChangeRequest, CreateToken, ServeVolume
-from vastskyd.model.errors import NotLeadingError, UnreachableError
+from vastskyd.model.errors import NotLeadingError, RefusedError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.node.managers import Managers
@@ -23,8 +22,6 @@ _SLOT_TIMEOUT_S = 30.0
 _RETRY_S = 0.3
 # Within this time, lost sessions to running hosts have reconnected.
 _MINORITY_TIMEOUT_S = 10.0
-# A leader that has lost its records or its session stops answering as the leader sooner than this.
-_REFUSAL_S = 5.0
 _KEY_DIGITS = 32
 
 
@@ -57,35 +54,27 @@ class ManagerClient:
 
     async def _forward_to_leader(self, request: Record) -> Record:
         """Tries the managers in turn until the leader answers. Retries carry the same idempotency
-        key, because a request may have been executed although its answer was lost.
-
-        A refusal because of an unreachable host has the same code as a lost answer. It is
-        recognised by being repeated.
-        """
+        key, because a request may have been executed although its answer was lost."""
         may_repeat = not isinstance(request, CreateToken | ServeVolume)
         if isinstance(request, ChangeRequest) and may_repeat and not request.idempotency_key:
             key = self._clock.new_token(_KEY_DIGITS)
             request = msgspec.structs.replace(request, idempotency_key=key)
         began_s = self._clock.monotonic_s()
         last = UnreachableError("no manager has answered")
-        errors_since_s: dict[tuple[NodeId, str], float] = {}
         while (left_s := began_s + _ASK_TIMEOUT_S - self._clock.monotonic_s()) > 0:
             if self._lacks_majority() and left_s < _ASK_TIMEOUT_S - _MINORITY_TIMEOUT_S:
                 raise self._no_majority()
-            earlier, errors_since_s = errors_since_s, {}
+            has_failed = False
             for manager in self._candidates():
                 try:
                     return await self._peers.call(manager, request, left_s)
                 except NotLeadingError as error:
-                    if not errors_since_s:
+                    if not has_failed:  # the leader's own error says more
                         last = UnreachableError(f"no manager is the leader: {error.message}")
                 except UnreachableError as error:
-                    now_s, seen = self._clock.monotonic_s(), (manager, error.message)
-                    since_s = errors_since_s[seen] = earlier.get(seen, now_s)
-                    is_refusal = now_s - since_s >= _REFUSAL_S and error.message != RESTARTING
-                    if is_refusal or not may_repeat:
+                    if isinstance(error, RefusedError) or not may_repeat:
                         raise
-                    last = error
+                    last, has_failed = error, True
             await self._clock.sleep(_RETRY_S)
         raise last
 

@@ -18,7 +18,7 @@ from vastskyd.model.errors import (
     from_code,
 )
 from vastskyd.model.ids import ClusterId, NodeId
-from vastskyd.model.protocol.levels import LEVEL, OLDEST, adapt, adapt_request
+from vastskyd.model.protocol.levels import LEVEL, OLDEST, adapt, adapt_request, error_code
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, JOIN_REQUESTS, method_of
 from vastskyd.model.record import Record
 from vastskyd.peers.framing import Response, encode_frame
@@ -118,9 +118,11 @@ def encode_result(
     return _encode([1, message_id, None, adapt(result, level)], limit_bytes)
 
 
-def encode_error(message_id: int, error: VastskyError, limit_bytes: int) -> bytes:
+def encode_error(
+    message_id: int, error: VastskyError, limit_bytes: int, level: int = OLDEST
+) -> bytes:
     message, hint = error.message[:TEXT_LENGTH_MAX], error.hint[:TEXT_LENGTH_MAX]
-    return _encode([1, message_id, [error.code, message, hint], None], limit_bytes)
+    return _encode([1, message_id, [error_code(error, level), message, hint], None], limit_bytes)
 
 
 def encode_heartbeat() -> bytes:

@@ -244,7 +244,7 @@ class Session:
             answer = await self._handle(request)
             return encode_result(message_id, answer, limit_bytes, self.peer.level)
         except VastskyError as error:
-            return encode_error(message_id, error, limit_bytes)
+            return encode_error(message_id, error, limit_bytes, self.peer.level)
         except Exception:  # noqa: BLE001 - logged, and reported to the peer
             self._context.log.internal_error(
                 "handler-bug", self.peer.node, f"{method_of(type(request))} failed"

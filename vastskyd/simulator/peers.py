@@ -19,6 +19,7 @@ from vastskyd.model.errors import (
     from_code,
 )
 from vastskyd.model.ids import NodeId
+from vastskyd.model.protocol.levels import error_code
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, method_of
 from vastskyd.model.record import Record
 from vastskyd.ports.peers import Handler
@@ -209,7 +210,8 @@ class SimPeers:
             _decode(ANSWERS[type(request)], body)
             answer = _Message(message.number, "", body)
         except VastskyError as error:
-            answer = _Message(message.number, "", b"", (error.code, error.message, error.hint))
+            sent = (error_code(error), error.message, error.hint)
+            answer = _Message(message.number, "", b"", sent)
         except (asyncio.CancelledError, DaemonCrash):
             raise
         except Exception as error:  # noqa: BLE001 - a bug of the handler's: told, and crossed

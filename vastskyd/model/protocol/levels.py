@@ -16,7 +16,7 @@ from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import ConflictError, RefusedError, VastskyError
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState
 from vastskyd.model.record import Record
@@ -34,6 +34,8 @@ ADDED_LAYOUTS: Final = {Layout.MIRROR: 1, Layout.RAID5: 2, Layout.RAID6: 2}
 An older release would reject an answer that contains one, so it receives the default layout
 instead. The manager places no leg of such a volume on its host.
 """
+
+_MARKS_REFUSALS: Final = 2
 
 ADDED_JOB_KINDS: Final = {
     JobKind.CHANGE: (1, JobKind.REBUILD),
@@ -223,3 +225,9 @@ def _has_default(record: Record, member: str) -> bool:
     if field.default_factory is not msgspec.NODEFAULT:
         default = field.default_factory()
     return bool(getattr(record, member) == default)
+
+
+def error_code(error: VastskyError, level: int = LEVEL) -> str:
+    """Returns the code by which a peer of this level knows the error."""
+    is_marked = isinstance(error, RefusedError) and level >= _MARKS_REFUSALS
+    return RefusedError.peer_code if is_marked else error.code
