@@ -102,6 +102,21 @@ def test_copies_of_an_unwritten_volume_change_at_once(layout: Layout) -> None:
     simulate(body, lambda: made_of(layout, 23))
 
 
+@pytest.mark.parametrize("lost", [0, 1])
+@pytest.mark.parametrize("since_s", [0, 20])
+def test_unwritten_volume_keeps_its_reachable_copy(lost: int, since_s: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create(size_bytes=16 * MIB, copies=2)
+        (segment,) = (await cluster.volume("v")).segments
+        cluster.world.power_cut(segment.legs[lost].node)
+        await asyncio.sleep(since_s)
+        await cluster.do(requests.SetCopies(volume="v", copies=1))
+        (after,) = (await cluster.volume("v")).segments
+        assert [leg.node for leg in after.legs] == [segment.legs[1 - lost].node]
+
+    simulate(body, lambda: made_of(Layout.RAID1, 23))
+
+
 def test_later_change_supersedes_the_running_one() -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster)

@@ -264,8 +264,10 @@ def _remove_legs(context: PlanningContext, volume_id: VolumeId, index: int) -> N
         return
     if not segment.initialised:
         if volume.attachment is None:
-            unwritten = _first_to_remove(context, list(segment.legs), set())
-            remove_leg(context, volume, index, unwritten.extent)
+            usable, answering = _usable_legs(context, volume, segment)
+            unwritten = _first_to_remove(context, list(segment.legs), usable).extent
+            if answering >= usable - {unwritten}:
+                remove_leg(context, volume, index, unwritten)
         return
     staying = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC]
     leaving: list[ExtentId] = []
