@@ -46,11 +46,13 @@ DEFAULT_SAMPLE = {
     "two-hosts-thin/in-maintenance/empty-head": WAITS,
     "two-hosts-16t/growing/transport": DONE,
     "two-hosts-guest/with-snapshot/larger-clone": DONE,
+    "two-hosts-encrypted/in-maintenance/larger-clone": REFUSED,
     "two-hosts/host-down/label": DONE,
     "two-hosts-encrypted/mounted/snapshot": DONE,
     "three-hosts/snapshotting/grow": REFUSED,
     "three-hosts/changing-managers/snapshot": None,
     "three-hosts/in-maintenance/managers": REFUSED,
+    "three-hosts/host-down-with-snapshot/class": WAITS,
     "three-hosts/changing-transport/maintain-peer": DONE,
     "three-hosts-two-copies/host-down/empty-head": WAITS,
     "three-managers/host-just-died/snapshot": None,
@@ -76,6 +78,7 @@ LONG_SAMPLE = {
     "four-hosts-raid5-thin/widening/widen": DONE,
     "four-hosts-raid5-16t/healthy/narrow": DONE,
     "six-hosts-raid6/healthy/maintain-peer": DONE,
+    "six-hosts-raid6/widening/maintain-peer": DONE,
 }
 SAMPLE = DEFAULT_SAMPLE | LONG_SAMPLE
 
@@ -87,6 +90,7 @@ def test_sample(name: str) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.resumable
 @pytest.mark.parametrize("cell", [cell for cell in cells() if str(cell) not in SAMPLE], ids=str)
 def test_cell(cell: Cell) -> None:
     run(cell)

@@ -172,7 +172,7 @@ class LargerClone(Clone):
 
     async def start(self) -> Job:
         self._name = f"c{self.scenario.rng.randrange(10**6)}"
-        self._size_bytes = self.cluster.state_of(self.scenario.name).size_bytes
+        self._size_bytes = self.cluster.state_of(self.scenario.name).usable_bytes
         larger_bytes = self.expected.size_bytes + MIB + 512
         request = requests.CloneVolume(
             volume=self.scenario.name, name=self._name, size_bytes=larger_bytes, for_guest=True
@@ -184,7 +184,7 @@ class LargerClone(Clone):
 
     async def completed(self, job: Job | None) -> None:
         await self.cluster.do(self._grow)
-        assert self.cluster.state_of(self._name).size_bytes == self._grow.size_bytes
+        assert self.cluster.state_of(self._name).usable_bytes == self._grow.size_bytes
         await super().completed(job)
 
 

@@ -100,14 +100,7 @@ class _WithoutOther(State):
         return rf"\b{self.scenario.other}\b" if operation.needs_hosts else ""
 
 
-class HostJustDied(_WithoutOther):
-    """The cluster has not noticed yet."""
-
-    def reason(self, operation: Operation) -> str:
-        if isinstance(operation, operations.Move):  # its head sees only that a flush is late
-            return f"{super().reason(operation)}|writes wait for a leg"
-        return super().reason(operation)
-
+class _PowerCut(_WithoutOther):
     async def begin(self) -> None:
         self.world.power_cut(self.scenario.other)
 
@@ -115,7 +108,16 @@ class HostJustDied(_WithoutOther):
         self.cluster.power_on(self.scenario.other)
 
 
-class HostDown(HostJustDied):
+class HostJustDied(_PowerCut):
+    """The cluster has not noticed yet."""
+
+    def reason(self, operation: Operation) -> str:
+        if isinstance(operation, operations.Move):  # its head sees only that a flush is late
+            return f"{super().reason(operation)}|writes wait for a leg"
+        return super().reason(operation)
+
+
+class HostDown(_PowerCut):
     async def begin(self) -> None:
         await super().begin()
         await self.scenario.overwrite(self.scenario.places[:4])

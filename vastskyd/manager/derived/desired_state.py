@@ -462,7 +462,8 @@ def _leg_spec(
         in_maintenance=node.maintenance is not None,
         # Direct writes could overtake those in an export that is being removed.
         looped_back=own and (not local or (status is not None and status.exported_to == head.id)),
-        expected=is_starting and node_status.online and node_status.seen,
+        # After its restart, the manager may not have heard of the head's own disks yet.
+        expected=is_starting and (own or (node_status.online and node_status.seen)),
         suspect=_is_suspect(context, volume, attachment, segment, node.id),
         write_back=volume.cached and is_write_back(volume, segment, leg),
     )

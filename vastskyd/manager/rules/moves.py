@@ -18,7 +18,7 @@ from vastskyd.manager.rules.migration import (
     place_farther_apart,
 )
 from vastskyd.manager.rules.redundancy import is_gone, remove_leg
-from vastskyd.manager.state.absences import describe_absences, is_down
+from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_down
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.marks import (
     Targets,
@@ -131,6 +131,8 @@ def why_not_now(context: PlanningContext, volume: Volume, segment: Segment) -> s
     ):
         return f"{on.head}, the head of {name}, is unreachable"
     is_complete = all(len(each.legs) == volume.copies_of(each) for each in parts)
+    if not is_complete and (absent := absent_nodes(context)):
+        return f"{name} lacks legs while {describe_absences(context, absent)}"
     if not is_complete or any(leg.state is not LegState.IN_SYNC for leg in legs):
         return f"the legs of {name} are being rebuilt"
     if any(leg.extent in context.records.indexes.in_work for leg in legs):
