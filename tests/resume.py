@@ -1,5 +1,6 @@
 """A pytest plugin for resumable runs: `--results DIRECTORY` records the result of each file, and
 deselects files that already have one. A recorded failure fails every later run, and is not retried.
+A test with the marker `resumable` has a result of its own.
 
 ./run names the directory after the contents of the tree. With xdist, use `--dist loadfile`.
 """
@@ -7,6 +8,7 @@ deselects files that already have one. A recorded failure fails every later run,
 from collections import Counter, defaultdict
 from collections.abc import Generator
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 
@@ -27,11 +29,14 @@ class Results:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
+        self._resumable: set[str] = set()
         self._remaining: Counter[Path] = Counter()
         self._failed: defaultdict[Path, set[str]] = defaultdict(set)
 
     def _path(self, test_id: str) -> Path:
-        return self._directory / (test_id.partition("::")[0] + SUFFIX)
+        file, _, name = test_id.partition("::")
+        unit = f"{file}/{quote(name, safe='[]')}" if test_id in self._resumable else file
+        return self._directory / (unit + SUFFIX)
 
     def _recorded(self) -> list[list[str]]:
         paths = sorted(self._directory.rglob(f"*{SUFFIX}"))
@@ -39,6 +44,7 @@ class Results:
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, config, items: list[pytest.Item]) -> None:
+        self._resumable = {item.nodeid for item in items if item.get_closest_marker("resumable")}
         finished = {item for item in items if self._path(item.nodeid).exists()}
         config.hook.pytest_deselected(items=list(finished))
         items[:] = [item for item in items if item not in finished]
@@ -69,7 +75,7 @@ class Results:
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         recorded = self._recorded()
-        terminalreporter.section(f"recorded: {len(recorded)} files, {recorded.count([])} passed")
+        terminalreporter.section(f"recorded: {len(recorded)} results, {recorded.count([])} passed")
         for failed in recorded:
             for test_id in failed:
                 terminalreporter.line(f"recorded failure: {test_id}")

@@ -40,6 +40,15 @@ def test_run_resumes_at_the_interrupted_file(tmp_path):
     assert run(tmp_path) == (0, "")
 
 
+def test_resumable_tests_are_recorded_individually(tmp_path):
+    (tmp_path / "conftest.py").write_text(
+        "def pytest_configure(config): config.addinivalue_line('markers', 'resumable')\n"
+        "def pytest_itemcollected(item): item.add_marker('resumable')\n"
+    )
+    assert run(tmp_path, "test_b.interrupt") == (2, "ab")
+    assert run(tmp_path) == (0, "c")
+
+
 def test_failure_in_a_worker_is_kept_and_not_retried(tmp_path, capfd):
     assert run(tmp_path, "test_b.fail", "-p", "xdist", "-n2", "--dist=loadfile") == (1, "abc")
     capfd.readouterr()
