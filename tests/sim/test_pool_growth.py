@@ -183,9 +183,10 @@ def test_pool_grows_on_its_only_host_during_maintenance(copies: int) -> None:
         await cluster.do(request)
         await cluster.attach(head="n1")
         await maintain(cluster, "n1")
-        async with asyncio.timeout(60):
-            for number in range(GRAINS):
-                assert await cluster.checker.write("n1", "v", number)
+        for number in range(GRAINS):
+            write = cluster.spawn(cluster.checker.write("n1", "v", number))
+            await cluster.until("the write completes", 60, write.done)
+            assert write.result()
         assert {len(each.legs) for each in cluster.state_of("v").segments} == {copies}
 
     simulate(body, lambda: converged(62, hosts=1))

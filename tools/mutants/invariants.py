@@ -25,6 +25,13 @@ MUTANTS = (
         _cell("two-hosts-thin/host-down/maintain-head"),
     ),
     mutant(
+        "invariant-writes-proceed-in-maintenance",
+        "a pool does not grow on its only host while that is in maintenance",
+        "vastskyd/manager/state/pool_growth.py",
+        ("spaces + waiting, 1", "spaces, 1"),
+        "tests/sim/test_pool_growth.py::test_pool_grows_on_its_only_host_during_maintenance",
+    ),
+    mutant(
         "invariant-no-rebuild-new-segment",
         "a new segment starts with the first leg that is connected",
         f"{_PLANNING}/layouts/array_legs.py",
