@@ -82,8 +82,7 @@ def reattach_s(cluster: Cluster) -> tuple[float, float]:
 
 
 def idle_move_s(cluster: Cluster) -> float:
-    """Returns the time until the former head can read again. Without queued I/O, dm-multipath uses
-    no CPU: it resubmits that in a loop (__multipath_queue_bio in drivers/md/dm-mpath.c)."""
+    """Moves the idle volume, and returns the time until its former head can read it again."""
     target = _other_head(cluster, SHARED)
     (former,) = set(HEADS) - {target}
     cluster.ctl(f"volume move {SHARED} {target}", 300)

@@ -1,7 +1,7 @@
 """Reads and replaces the tables of device-mapper devices that may be in use.
 
 A table is replaced by a single ioctl, which suspends and resumes the device within the kernel
-(drivers/md/dm-ioctl.c, do_resume). So no device stays suspended if vastskyd is killed.
+(drivers/md/dm-ioctl.c, do_resume). So killing vastskyd cannot interrupt it halfway.
 """
 
 import errno

@@ -1,8 +1,6 @@
 """Decides whether the head of a shared volume can change now."""
 
-from vastskyd.manager.rules.attachment import (
-    is_interrupted,
-)
+from vastskyd.manager.rules.attachment import is_interrupted
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import leg_statuses, reachable, required_segments
 from vastskyd.manager.state.pools import pool_report
