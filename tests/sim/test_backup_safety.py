@@ -182,7 +182,7 @@ def test_restore_of_a_thin_volume_that_does_not_fit() -> None:
         await cluster.ask(requests.CancelJob(job=job.id))
         await cluster.do(BACK_UP, 300)
 
-    simulate(body, lambda: shapes.converged(1, 2, disks=1, disk_bytes=320 * MIB))
+    simulate(body, lambda: shapes.converged(1, 2, disks=1, disk_bytes=352 * MIB))
 
 
 @pytest.mark.parametrize("reboots", [True, False])
