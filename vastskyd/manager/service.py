@@ -498,7 +498,7 @@ class Manager:
         try:
             return await self._answer(request)
         except UnreachableError as error:
-            if isinstance(error, EndedError) or self._store.error or self._is_connecting():
+            if not self._is_refusal(error) or self._is_connecting():
                 raise  # a retry may succeed, here or on the next leader
             raise RefusedError(error.message, hint=error.hint) from error
 
@@ -531,14 +531,20 @@ class Manager:
         return answer
 
     async def _commit_command(self, request: requests.ChangeRequest) -> Record:
-        """Retries a lack of space right after a start, while hosts are still connecting."""
+        """Retries refusals right after a start, while hosts are still connecting."""
         while True:
             try:
                 return await self._change(lambda context: execute(context, self._issuer, request))
             except NoSpaceError:
                 if not self._is_connecting():
                     raise
+            except UnreachableError as error:
+                if not (self._is_refusal(error) and self._is_connecting()):
+                    raise
             await self._clock.sleep(_CONNECT_PAUSE_S)
+
+    def _is_refusal(self, error: UnreachableError) -> bool:
+        return not (isinstance(error, EndedError) or self._store.error)
 
     def _is_connecting(self) -> bool:
         waits = self._clock.monotonic_s() - self._started_s < _CONNECT_TIME_S
