@@ -74,11 +74,9 @@ class FakeCrypt(FakeDm):
             wanted = CipherTable(ranges, volume_key, table.discards)
             if block is None:
                 self._ensure(name, uuid, wanted, table.size_bytes)
-            elif block.table != wanted or block.size_bytes != table.size_bytes:
+            elif block.table != wanted or block.size_bytes != table.size_bytes or block.suspended:
                 what, swap = f"set up {name}", self._swap(block, wanted, table.size_bytes)
                 await self._kernel.call(what, swap, CALL_TIMEOUT_S, exclusive_key=f"dm:{name}")
-            elif block.suspended:
-                block.resume()
         await self._linked(name)
 
     async def _unlock(self, below: Block, key_id: str) -> int:

@@ -220,12 +220,10 @@ class FakeThinPools(FakeDm):
             block = self._own(name, uuid)
             if block is None:
                 self._ensure(name, uuid, table, size_bytes)
-            elif block.table != table or block.size_bytes != size_bytes:
+            elif block.table != table or block.size_bytes != size_bytes or block.suspended:
                 what, key = f"set up {name}", f"dm:{name}"
                 swap = self._swap(block, table, size_bytes)
                 await self._kernel.call(what, swap, CALL_TIMEOUT_S, exclusive_key=key)
-            elif block.suspended:
-                block.resume()
         return await self._linked(name)
 
     async def fail_pool(self, name: PoolName) -> None:
