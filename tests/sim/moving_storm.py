@@ -16,6 +16,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.record import Record
+from vastskyd.simulator.kernel.write_cache import Media
 
 CLASSES = ("ssd", "hdd")
 
@@ -77,7 +78,7 @@ class MovingStorm(Storm):
         await super()._mend()
         cluster = self.cluster
         for host in self.world.hosts.values():
-            for media in host.media:
+            for media in filter(self._is_known, host.media):
                 name = f"{host.name}:/dev/disk/by-id/{media.serial}"
                 request = requests.SetDiskClass(disk=name, disk_class=CLASSES[media.rotational])
                 await cluster.until(f"{name} is known", CALM_S, lambda r=request: self._asks(r))
@@ -86,6 +87,9 @@ class MovingStorm(Storm):
                 async with asyncio.timeout(CALM_S):
                     await cluster.job(cluster.state().jobs[job])
             await self._give_up_if_impossible(job)
+
+    def _is_known(self, media: Media) -> bool:
+        return True
 
     async def _asks(self, request: Record) -> bool:
         try:
@@ -115,7 +119,9 @@ class MovingStorm(Storm):
 
 
 class LossyMovingStorm(MovingStorm, LossyStorm):
-    pass
+    def _is_known(self, media: Media) -> bool:
+        """The rebuilt records lack an empty disk that was unplugged at the time."""
+        return any(disk.serial == media.serial for disk in self.cluster.state().disks.values())
 
 
 class ParityMovingStorm(MovingStorm, ParityStorm):
