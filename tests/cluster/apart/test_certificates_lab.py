@@ -18,7 +18,7 @@ def trusted(cluster: Cluster) -> set[str]:
 def has_other_ca(cluster: Cluster, before: str) -> bool:
     """Whether all hosts trust another CA than before, and only that one."""
     now = trusted(cluster)
-    return len(now) == 1 and before not in now and len("".join(now)) <= len(before) + 8
+    return len(now) == 1 and before not in now and "".join(now).count("BEGIN CERTIFICATE") == 1
 
 
 def test_the_ca_is_replaced_under_writes(cluster: Cluster) -> None:
