@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).resolve().parents[2]
 TESTS = """
 import pathlib
@@ -40,13 +42,14 @@ def test_run_resumes_at_the_interrupted_file(tmp_path):
     assert run(tmp_path) == (0, "")
 
 
-def test_resumable_tests_are_recorded_individually(tmp_path):
+@pytest.mark.parametrize("options", [(), ("-p", "xdist", "-n1", "--dist=loadfile")])
+def test_resumable_tests_are_recorded_individually(tmp_path, options):
     (tmp_path / "conftest.py").write_text(
         "def pytest_configure(config): config.addinivalue_line('markers', 'resumable')\n"
         "def pytest_itemcollected(item): item.add_marker('resumable')\n"
     )
-    assert run(tmp_path, "test_b.interrupt") == (2, "ab")
-    assert run(tmp_path) == (0, "c")
+    assert run(tmp_path, "test_b.interrupt", *options) == (2, "ab")
+    assert run(tmp_path, "nothing", *options) == (0, "c")
 
 
 def test_failure_in_a_worker_is_kept_and_not_retried(tmp_path, capfd):
