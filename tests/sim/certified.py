@@ -2,8 +2,9 @@
 made it, and from when to when it counts."""
 
 import asyncio
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import msgspec
@@ -11,6 +12,7 @@ import msgspec
 from tests.sim.cluster import OpenIssuer, SimCluster
 from vastskyd.manager.certificates import Certifier
 from vastskyd.manager.service import Manager
+from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import (
@@ -46,6 +48,9 @@ def new_ca(number: int, now_s: float, key: str) -> CaCertificate:
     return CaCertificate(fingerprint=f"ca{number}", key=key, pem=f"ca{number}:{key}", life=life)
 
 
+FIRST_CA = new_ca(1, EPOCH_S, "key1")
+
+
 @cache
 def _keys_of(trusted: tuple[str, ...]) -> frozenset[str]:
     return frozenset(pem.partition(":")[2] for pem in trusted)
@@ -74,9 +79,10 @@ class HostFiles:
 class FakeOwn:
     """node.certificate_renewal.OwnCertificate of one daemon."""
 
-    def __init__(self, files: HostFiles, door: Door) -> None:
+    def __init__(self, files: HostFiles, door: Door, changed: Callable[[], None]) -> None:
         self._files = files
         self._door = door
+        self._changed = changed
 
     async def read(self) -> HostCertificates:
         self._door.check()
@@ -94,6 +100,7 @@ class FakeOwn:
             issued = msgspec.json.decode(renewed.certificate_pem, type=Issued)
             others = tuple(pem for pem in self._files.trusted if pem != renewed.ca_pem)
             self._files.issued, self._files.trusted = issued, (renewed.ca_pem, *others)
+            self._changed()
 
     async def trust(self, authorities: tuple[str, ...]) -> None:
         if authorities == self._files.trusted:
@@ -101,6 +108,7 @@ class FakeOwn:
         async with self._door.step("certificate.trust"):
             assert self._files.issued.key in {pem.partition(":")[2] for pem in authorities}
             self._files.trusted = authorities
+            self._changed()
 
     async def old_servers(self) -> tuple[NodeId, ...]:
         self._door.check()
@@ -127,48 +135,67 @@ class FakeOwn:
 
 
 class FakeCa(OpenIssuer):
-    """manager.certificates.ClusterCa and manager.commands.join.Issuer. `cas` outlive the daemon."""
+    """manager.certificates.ClusterCa and manager.commands.join.Issuer, with one host's files."""
 
     def __init__(self, cluster: "CertifiedCluster", door: Door, clock: Clock) -> None:
         self._cluster = cluster
         self._door = door
         self._clock = clock
 
+    @property
+    def _cas(self) -> ClusterCas:
+        if self._door.host not in self._cluster.ca_files:
+            raise NotFoundError("this host has no CA")
+        return self._cluster.ca_files[self._door.host]
+
+    @_cas.setter
+    def _cas(self, cas: ClusterCas) -> None:
+        self._cluster.ca_files[self._door.host] = cas
+
     def issue(
         self, csr_pem: str, node: NodeId, addresses: tuple[str, ...], *, is_manager: bool = False
     ) -> str:
-        now_s, by = self._clock.now_s(), self._cluster.cas.signing
+        now_s, by = self._clock.now_s(), self._cas.signing
         life = Validity(begins_s=now_s, ends_s=min(now_s + NODE_LIFE_S, by.life.ends_s))
         issued = Issued(node=node, ca=by.fingerprint, key=by.key, life=life)
         return msgspec.json.encode(issued).decode()
 
     def ca_pem(self) -> str:
-        return self._cluster.cas.signing.pem
+        return self._cas.signing.pem
 
     async def read(self) -> ClusterCas:
         self._door.check()
-        return self._cluster.cas
+        return self._cas
 
     async def begin(self, *, new_key: bool) -> None:
         async with self._door.step("ca.begin"):
-            cas = self._cluster.cas
+            cas = self._cas
             self._cluster.made += 1
             key = f"key{self._cluster.made}" if new_key else cas.signing.key
             following = new_ca(self._cluster.made, self._clock.now_s(), key)
             if not new_key:
                 life = Validity(begins_s=cas.signing.life.begins_s, ends_s=following.life.ends_s)
                 following = msgspec.structs.replace(following, life=life)
-            self._cluster.cas = msgspec.structs.replace(cas, next=following)
+            self._cas = msgspec.structs.replace(cas, next=following)
 
     async def promote(self) -> None:
         async with self._door.step("ca.promote"):
-            cas = self._cluster.cas
+            cas = self._cas
             assert cas.next is not None
-            self._cluster.cas = ClusterCas(signing=cas.next, before=cas.signing)
+            self._cas = ClusterCas(signing=cas.next, before=cas.signing)
 
     async def forget(self) -> None:
         async with self._door.step("ca.forget"):
-            self._cluster.cas = msgspec.structs.replace(self._cluster.cas, before=None)
+            self._cas = msgspec.structs.replace(self._cas, before=None)
+
+    async def texts(self) -> Mapping[str, str]:
+        self._door.check()
+        cas = self._cluster.ca_files.get(self._door.host)
+        return {} if cas is None else {"cas": msgspec.json.encode(cas).decode()}
+
+    async def adopt(self, texts: Mapping[str, str]) -> None:
+        async with self._door.step("ca.adopt"):
+            self._cas = msgspec.json.decode(texts["cas"], type=ClusterCas)
 
 
 class _Program(ClusterNode):
@@ -187,15 +214,22 @@ class CertifiedCluster(SimCluster):
 
     def __init__(self, *given: Any, **named: Any) -> None:
         self.made = 1
-        self.cas = ClusterCas(signing=new_ca(1, EPOCH_S, "key1"))
         self.files: dict[str, HostFiles] = {}
+        self.ca_files: dict[str, ClusterCas] = {}
         super().__init__(*given, **named)
+
+    @property
+    def cas(self) -> ClusterCas:
+        """The CA files of the leader."""
+        return self.ca_files[self.world.shared.leader or self.manager]
 
     def member(self, ports: DaemonPorts) -> ClusterNode:
         member, door = super().member(ports), ports.peers.door
         member.__class__ = _Program
         assert isinstance(member, _Program)
         certifier = None
+        if ports.node in self.managers and ports.node not in self.files:
+            self.ca_files[ports.node] = ClusterCas(signing=FIRST_CA)
         if member.manager is not None:
             ca = FakeCa(self, door, ports.clock)
             certifier = Certifier(
@@ -204,18 +238,25 @@ class CertifiedCluster(SimCluster):
             member.manager._issuer = ca
             if isinstance(member.manager._current, Manager):
                 member.manager._current._issuer = ca
+        own = FakeOwn(self.files_of(ports.node), door, partial(self._restart_etcd, ports.node))
         member.certificates = Certificates(
-            ports.node, member.managers, FakeOwn(self.files_of(ports.node), door),
-            ports.peers, ports.clock, certifier,
-        )  # fmt: skip
+            ports.node, member.managers, own, ports.peers, ports.clock, certifier
+        )
         return member
+
+    def _restart_etcd(self, node: NodeId) -> None:
+        """Does what EtcdMembers.use_certificates does after each change of the certificates."""
+        running = self.world.shared.running
+        if node in running:
+            del running[node]
+            down_s = self.world.rng(f"etcd on {node} at {self.world.now_s()}").uniform(0.5, 15)
+            asyncio.get_running_loop().call_later(down_s, running.setdefault, node)
 
     def files_of(self, node: NodeId) -> HostFiles:
         if node not in self.files:
-            first = self.cas.signing
             life = Validity(begins_s=EPOCH_S, ends_s=EPOCH_S + NODE_LIFE_S)
-            issued = Issued(node=node, ca=first.fingerprint, key=first.key, life=life)
-            self.files[node] = HostFiles(issued, (first.pem,))
+            issued = Issued(node=node, ca=FIRST_CA.fingerprint, key=FIRST_CA.key, life=life)
+            self.files[node] = HostFiles(issued, (FIRST_CA.pem,))
         return self.files[node]
 
     def strangers(self) -> list[str]:

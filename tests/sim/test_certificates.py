@@ -3,15 +3,16 @@
 import asyncio
 import random
 
+import msgspec
 import pytest
 
-from tests.sim.certified import CertifiedCluster
-from tests.sim.cluster import TOGETHER
+from tests.sim.certified import FIRST_CA, CertifiedCluster, FakeCa
+from tests.sim.cluster import THREE_MANAGERS, TOGETHER
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CaStep
 from vastskyd.model.ids import NodeId
-from vastskyd.model.protocol.certificates import CA_LIFE_S, NODE_LIFE_S
+from vastskyd.model.protocol.certificates import CA_LIFE_S, NODE_LIFE_S, ClusterCas
 from vastskyd.simulator import loop
 from vastskyd.simulator.faults import FaultKind, RandomFaults
 
@@ -62,6 +63,70 @@ def test_the_ca_is_replaced_though_daemons_die_at_any_moment(seed: int) -> None:
         }
         assert not watching.done()
         watching.cancel()
+
+    loop.run(main(), LIMIT_S)
+
+
+def renewal_has_ended(cluster: CertifiedCluster) -> bool:
+    ca = cluster.state().the_cluster().ca
+    return not ca.wanted and ca.step is CaStep.NONE
+
+
+def shared_ca(cluster: CertifiedCluster) -> ClusterCas:
+    return msgspec.json.decode(cluster.state().authority["ca"].texts["cas"], type=ClusterCas)
+
+
+@pytest.mark.parametrize("seed", long_except(range(12), 0))
+@pytest.mark.parametrize("faults", [lambda _: None, stormy], ids=["calm", "stormy"])
+def test_ca_renewal_survives_changes_of_the_leader(faults, seed: int) -> None:
+    """Each step restarts all etcd members, and so may end the leader's term."""
+
+    async def main() -> None:
+        cluster = CertifiedCluster(seed, THREE_MANAGERS, faults(seed))
+        watching = asyncio.create_task(no_stranger(cluster))
+        await cluster.until("the CA is shared", 300, lambda: cluster.state().authority)
+        await cluster.ask(requests.RenewCa())
+
+        def trusted_keys() -> set[str]:
+            return {key for files in cluster.files.values() for key in files.keys}
+
+        await cluster.until("the renewal has ended", 3000, lambda: renewal_has_ended(cluster))
+        assert FIRST_CA.pem not in shared_ca(cluster).trusted
+        await cluster.until("only one CA is trusted", 300, lambda: len(trusted_keys()) == 1)
+        assert trusted_keys() != {FIRST_CA.key}
+        assert not watching.done()
+        watching.cancel()
+
+    loop.run(main(), LIMIT_S)
+
+
+def test_step_of_an_earlier_term_does_not_replace_the_shared_ca(monkeypatch) -> None:
+    begin, stalled, released = FakeCa.begin, [], asyncio.Event()
+
+    async def begin_on_a_stalled_disk(ca: FakeCa, *, new_key: bool) -> None:
+        if not stalled:
+            stalled.append(ca._door.host)
+            await released.wait()
+        await begin(ca, new_key=new_key)
+
+    monkeypatch.setattr(FakeCa, "begin", begin_on_a_stalled_disk)
+
+    async def main() -> None:
+        cluster = CertifiedCluster(0, THREE_MANAGERS)
+        await cluster.until("the CA is shared", 300, lambda: cluster.state().authority)
+        await cluster.ask(requests.RenewCa())
+        await cluster.until("the leader stalls", 30, lambda: stalled)
+        first, shared = stalled[0], cluster.world.shared
+        await cluster.members[first].manager.hand_over()
+        await cluster.until("the renewal has ended", 3000, lambda: renewal_has_ended(cluster))
+        await asyncio.sleep(60)
+        renewed = shared_ca(cluster)
+        while shared.leader != first:
+            await cluster.members[shared.leader].manager.hand_over()
+            await asyncio.sleep(10)
+        released.set()
+        await asyncio.sleep(60)
+        assert shared_ca(cluster) == cluster.cas == renewed
 
     loop.run(main(), LIMIT_S)
 

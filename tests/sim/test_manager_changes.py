@@ -87,29 +87,26 @@ def test_majority_is_kept_when_the_chosen_manager_dies_and_the_change_can_be_rep
 def test_remaining_manager_has_the_ca_before_the_shared_copy_is_deleted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    files = {"ca.pem": "certificate"}
-    stored, writable = {}, asyncio.Event()
+    adopt, writable = FakeCa.adopt, asyncio.Event()
 
-    async def texts(ca: FakeCa) -> dict[str, str]:
-        return stored.setdefault(ca._door.host, {} if stored else files)
-
-    async def adopt(ca: FakeCa, given: dict[str, str]) -> None:
+    async def adopt_if_writable(ca: FakeCa, texts: dict[str, str]) -> None:
         if not writable.is_set():
             raise DeviceError("no space left on device")
-        stored[ca._door.host] = given
+        await adopt(ca, texts)
 
-    monkeypatch.setattr(FakeCa, "texts", texts, raising=False)
-    monkeypatch.setattr(FakeCa, "adopt", adopt, raising=False)
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.until("the CA is shared", 10, lambda: cluster.state().authority)
+    async def body(cluster: CertifiedCluster) -> None:
+        await cluster.until("the CA is shared", 60, lambda: cluster.state().authority)
+        await asyncio.sleep(60)  # the managers' first certificates restart etcd
+        cas, texts = cluster.cas, cluster.state().authority["ca"].texts
         chosen = followers(cluster)[0]
+        del cluster.ca_files[chosen]
+        monkeypatch.setattr(FakeCa, "adopt", adopt_if_writable)
         job = await cluster.start_job(set_managers(chosen))
         await asyncio.sleep(40)
         assert leader(cluster) == chosen
-        assert cluster.state().authority["ca"].texts == files
+        assert cluster.state().authority["ca"].texts == texts
         writable.set()
         assert (await cluster.job(job)).state is JobState.DONE
-        assert stored[chosen] == files
+        assert cluster.ca_files[chosen] == cas
 
     simulate(body, lambda: CertifiedCluster(3, THREE_MANAGERS))

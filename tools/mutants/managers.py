@@ -5,6 +5,7 @@ from tools.mutants.mutant import mutant
 _RECORDS = "vastskyd/store/etcd/records.py"
 _HOSTS = "vastskyd/node/managers.py"
 _CLIENT = "vastskyd/node/manager_client.py"
+_CERTIFIER = "vastskyd/manager/certificates.py"
 _ETCD = "tests/store/test_etcd.py"
 _MANAGERS = "tests/sim/test_managers.py"
 
@@ -32,5 +33,24 @@ MUTANTS = (
             "msgspec.structs.replace(request, idempotency_key=key)",
         ),
         f"{_MANAGERS}::test_request_during_a_leader_failure_runs_once",
+    ),
+    mutant(
+        "managers-ca-step-is-shared-late",
+        "a step of a CA renewal is lost with the leader's term",
+        _CERTIFIER,
+        (
+            "cas = await self._replace_ca(records)\n",
+            "cas = await self._replace_ca(records)\n"
+            "        await self._report(records, cas)\n"
+            "        await apply(_current_trust(records, cas))\n",
+        ),
+        "tests/sim/test_certificates.py::test_ca_renewal_survives_changes_of_the_leader",
+    ),
+    mutant(
+        "managers-ca-of-an-earlier-term",
+        "a leader replaces the shared CA with the one that it loaded in an earlier term",
+        _CERTIFIER,
+        (' or records.generation.get("manager") != self._generation:', ":"),
+        "tests/sim/test_certificates.py::test_step_of_an_earlier_term_does_not_replace_the_shared_ca",
     ),
 )

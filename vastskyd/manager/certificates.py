@@ -157,7 +157,7 @@ class Certifier:
         while True:
             try:
                 await self._update(apply)
-            except ConflictError as error:  # the manager has no records
+            except ConflictError as error:  # the manager has no records, or a new term
                 log.debug("certificates: %s", error.message)
             except Exception as raised:  # noqa: BLE001 - as_vastsky_error logs it
                 log.warning("certificates: %s", as_vastsky_error("certificates", raised))
@@ -172,8 +172,11 @@ class Certifier:
         records = self._manager.records
         if records is None:
             return
-        await self._share_ca(records)
+        await self._load_shared_ca(records)
         cas = await self._replace_ca(records)
+        # Before any host learns of a step: new certificates restart etcd, which may end this term.
+        if shares_ca(records.the_cluster()):
+            await self._share_ca()
         trust = _current_trust(records, cas)
         limit = asyncio.Semaphore(_SENT_AT_ONCE)
         due = self._nodes_to_update(records, cas, trust)
@@ -181,20 +184,23 @@ class Certifier:
         await self._renew_servers(trust, apply)
         await self._report(records, cas)
 
-    async def _share_ca(self, records: ClusterState) -> None:
-        """Stores the CA in the records while there are several managers.
-
-        A new leader loads it from there, because its own files may be outdated.
-        """
-        generation = records.generation.get("manager")
-        cluster, kept = records.the_cluster(), records.authority.get("ca")
-        if generation != self._generation and kept is not None and shares_ca(cluster):
+    async def _load_shared_ca(self, records: ClusterState) -> None:
+        """A new leader loads the CA from the records, because its own files may be outdated."""
+        generation, kept = records.generation.get("manager"), records.authority.get("ca")
+        if generation != self._generation and kept is not None and shares_ca(records.the_cluster()):
             await self._ca.adopt(kept.texts)
         self._generation = generation
-        if not shares_ca(cluster):
-            return
+
+    async def _share_ca(self) -> None:
+        """Stores the CA in the records, for the other managers. Raises ConflictError if the term
+        has ended, because another leader may have changed the CA since it was loaded."""
         texts = await self._ca.texts()
-        if texts and (kept is None or (kept.texts, kept.holder) != (texts, cluster.manager)):
+        records = self._manager.records
+        if records is None or records.generation.get("manager") != self._generation:
+            raise ConflictError("the leader's term has ended")
+        cluster, kept = records.the_cluster(), records.authority.get("ca")
+        is_stored = kept is not None and (kept.texts, kept.holder) == (texts, cluster.manager)
+        if texts and shares_ca(cluster) and not is_stored:
             await self._manager.execute(KeepCa(texts=texts))
 
     # --- distributing trust -------------------------------------------------------------------
