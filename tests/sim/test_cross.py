@@ -73,6 +73,7 @@ LONG_SAMPLE = {
     "three-hosts-two-copies/with-snapshot/to-parity": DONE,
     "two-hosts-write-back-16t/healthy/maintain-peer": DONE,
     "two-hosts-shared-16t/healthy/move": DONE,
+    "two-hosts-16t/changing-layout/restore": DONE,
     "two-hosts-encrypted-16t/healthy/grow": DONE,
     "three-hosts-raid5/host-down/maintain-peer": WAITS,
     "four-hosts-raid5-thin/widening/widen": DONE,

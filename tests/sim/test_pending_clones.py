@@ -44,7 +44,8 @@ def test_attach_waits_while_a_large_source_gets_its_pool(is_attached: bool) -> N
         assert not view.clone_obstacle
         assert "it waits for its snapshot of volume v" in view.message
         for job in jobs:
-            assert await message_of(cluster, job) == "source v: preparing extents on n1, n2"
+            message = await message_of(cluster, job)
+            assert message == "source v: preparing extents on n1, n2; 1.1 GiB left to zero"
         attach = await cluster.job(jobs[1])
         assert attach.state is JobState.DONE, attach.message
         assert not (await cluster.volume("w")).clone_pending

@@ -142,16 +142,20 @@ async def _attempt(operation: Operation, *reasons: str) -> Outcome:
     return outcome
 
 
+def _progress(job: Job) -> tuple[int, list[str]]:
+    return job.done_bytes, re.findall(r"\S+ \S+ left to zero", job.message)
+
+
 async def _follow(operation: Operation, job: Job, patience_s: float) -> Outcome:
     """Waits until the job has ended, or has made no progress for `patience_s`."""
     cluster = operation.cluster
     while job.state is JobState.RUNNING:
-        done_bytes = job.done_bytes
+        before = _progress(job)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(patience_s):
                 await cluster.job(job)
         (job,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
-        if job.state is JobState.RUNNING and job.done_bytes == done_bytes:
+        if job.state is JobState.RUNNING and _progress(job) == before:
             return Outcome(Result.WAITS, job.message, job)
     if job.state is JobState.FAILED:
         return Outcome(Result.REFUSED, job.message, job)

@@ -44,6 +44,7 @@ from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import recovery_set
 from vastskyd.model.state.reported_state import ExtentCondition, LegCondition
 from vastskyd.model.times import format_duration
+from vastskyd.model.units import format_size
 
 _RATE_AFTER_S = 1.0
 _LONG_S = 60.0
@@ -154,6 +155,15 @@ def _preparation(context: PlanningContext, extents: Iterable[ExtentId]) -> Progr
     return done_bytes, waiting_for_disks(context, pending) or preparing
 
 
+def _preparing(context: PlanningContext, extents: Sequence[ExtentId]) -> str:
+    """Like `_preparation`, for jobs that count other bytes: the message shows the progress."""
+    message, found = _preparation(context, extents)[1], list(_extent_progress(context, extents))
+    if not message or not any(rate_bytes for _, _, rate_bytes in found):
+        return message
+    left_bytes = sum(extent.length_bytes - done_bytes for extent, done_bytes, _ in found)
+    return f"{message}; {format_size(left_bytes)} left to zero"
+
+
 def _head_obstacle(context: PlanningContext, volume: Volume) -> str:
     """Returns why no head can work on the volume now; empty if its head can."""
     attachment = volume.attachment
@@ -209,7 +219,7 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
     if disks := {disk_name(disk) for disk in map(context.records.disk_of, running) if disk}:
         many = len(disks) > _DISKS_NAMED_MAX
         return f"copying to {_hosts(context, running) if many else ', '.join(sorted(disks))}"
-    if preparing := _preparation(context, extents)[1]:
+    if preparing := _preparing(context, extents):
         return preparing
     if sum(each.condition is LegCondition.ACTIVE for each in found) == len(extents):
         return _waiting_for_head(context, volume, "confirm the new set of legs")
@@ -287,7 +297,7 @@ def _drain(context: PlanningContext, job: Job, volume: Volume) -> Progress:
 
 
 def _snapshot(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    preparing = _preparation(context, _new_extents(volume, volume.growing))[1]
+    preparing = _preparing(context, _new_extents(volume, volume.growing))
     report = pool_report(context, volume)
     obstacle = "" if report is None else snapshot_obstacle(report, volume.size_bytes)
     if preparing and (obstacle or not has_metadata(volume)):
@@ -329,7 +339,7 @@ def _change(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     return done_bytes, (
         ("" if volume.attachment is None else _head_obstacle(context, volume))
         or waiting_for_disks(context, extents)
-        or _preparation(context, extents)[1]
+        or _preparing(context, extents)
         or f"waiting for {_hosts(context, extents)} to record the new set of legs"
     )
 
@@ -396,7 +406,7 @@ def _backup(context: PlanningContext, job: Job) -> Progress:
         return job.total_bytes, _waiting_for_head(context, volume, "detach the volume")
     if job.kind is JobKind.BACKUP:
         return _snapshot(context, job, volume)
-    preparing = _preparation(context, _new_extents(volume, volume.segments))[1]
+    preparing = _preparing(context, _new_extents(volume, volume.segments))
     return 0, preparing or _waiting_for_head(context, volume, "attach the volume")
 
 
