@@ -482,6 +482,22 @@ def incomplete_volume(copies: int, *, epoch: int = 0) -> World:
     return world
 
 
+def test_lost_leg_of_an_exported_volume_does_not_leave_it_creating() -> None:
+    """The leg would never be replaced: that waits for an attach, which waits for the creation."""
+    world = World(2)
+    for number, disk in world.disks.items():
+        extents = tuple(
+            msgspec.structs.replace(record, epoch=1, initialised=False)
+            for record in disk.extents
+            if record.id != extent_id(1)
+        )
+        world.disks[number] = msgspec.structs.replace(disk, extents=extents)
+    rebuilt = world.recover(set(range(HOSTS)))
+    assert "is not on its disk any more" in rebuilt.missing[0]
+    volume = rebuilt.records.volumes[VOLUME]
+    assert (volume.state, volume.segments[0].in_doubt) == (VolumeState.AVAILABLE, True)
+
+
 @pytest.mark.parametrize("copies", [1, 2])
 def test_a_volume_that_was_being_created_is_completed(copies: int) -> None:
     world = incomplete_volume(copies)

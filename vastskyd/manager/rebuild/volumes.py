@@ -292,6 +292,8 @@ class _Rebuilding:
     def _volume_state(self, segments: tuple[Segment, ...]) -> VolumeState:
         for segment in segments:
             extents = [self._transaction.extents.get(leg.extent) for leg in segment.legs]
+            if segment.in_doubt:  # its lost legs are not replaced before an attach
+                extents = list(filter(None, extents))
             if not segment.initialised and any(
                 extent is None or extent.state is not ExtentState.READY for extent in extents
             ):
