@@ -314,7 +314,11 @@ class AdoptShare(_Serving):
         return job
 
     async def completed(self, job: Job | None) -> None:
-        assert await self.scenario.is_served()
+        view = await self.cluster.volume(self.scenario.name)
+        assert view.service.state == "serving"
+        assert view.id in self.scenario.world.hosts[view.head].kernel.served
+        # A growth that is in progress reaches the file system later.
+        await self.cluster.until("it has the volume's size", 30, self.scenario.is_served)
 
 
 class CreateShare(Operation):
