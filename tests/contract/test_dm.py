@@ -134,6 +134,24 @@ async def test_queued_io_completes_on_a_new_path(world: World) -> None:
     assert (await dm.leg_status(LEG)).paths[0][1] is PathCondition.ACTIVE
 
 
+async def test_a_leg_reports_queueing_while_its_path_is_replaced(world: World) -> None:
+    """A head drops a leg that has no working path and does not queue."""
+    paths = await world.make_legs(2, SIZE)
+    dm = world.kernel.dm
+    await dm.ensure_leg(LEG, (paths[0],), SIZE)
+
+    async def replace_paths() -> None:
+        for turn in range(1, 21):
+            await dm.ensure_leg(LEG, (paths[turn % 2],), SIZE)
+
+    replacing, readings = asyncio.ensure_future(replace_paths()), []
+    while not replacing.done():
+        readings.append((await dm.leg_status(LEG)).queues_io)
+        await asyncio.wait([replacing], timeout=0.001)
+    await replacing
+    assert set(readings) == {True}
+
+
 async def test_a_held_leg_queues_io_until_it_is_retried(world: World) -> None:
     (path,) = await world.make_legs(1, SIZE)
     dm = world.kernel.dm

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from vastskyd.kernel import device_users, kill_writers, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
-from vastskyd.kernel.devicemapper import active_table, copies, ioctl, links, mirrors, tables
+from vastskyd.kernel.devicemapper import active_table, copies, ioctl, legs, links, mirrors, tables
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.model.device_names import (
     UUID_PREFIX,
@@ -70,23 +70,25 @@ class LinuxDeviceMapper:
         return device
 
     async def ensure_leg(self, name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
-        act = partial(_ensure_leg, name, paths, size_bytes)
+        act = partial(legs.ensure, name, paths, size_bytes)
         return await self.change(name.dm_name(), "set up", act)
 
     async def leg_status(self, name: MultipathName) -> MultipathStatus:
-        return await self.ask(f"status of {name.dm_name()}", partial(_leg_status, name))
+        return await self.ask(f"status of {name.dm_name()}", partial(legs.status, name))
 
     async def stop_queueing(self, name: MultipathName) -> None:
-        await self.change(name.dm_name(), "release", partial(_release_leg, name))
+        await self.change(name.dm_name(), "release", partial(legs.stop_queueing, name))
 
     async def hold_leg(self, name: MultipathName) -> None:
-        await self.change(name.dm_name(), "hold", partial(_set_paths, name, PathCondition.FAILED))
+        act = partial(legs.set_paths, name, PathCondition.FAILED)
+        await self.change(name.dm_name(), "hold", act)
 
     async def suspend_leg(self, name: MultipathName) -> None:
-        await self.change(name.dm_name(), "suspend", partial(_suspend_leg, name))
+        await self.change(name.dm_name(), "suspend", partial(legs.suspend, name))
 
     async def retry_leg(self, name: MultipathName) -> None:
-        await self.change(name.dm_name(), "retry", partial(_set_paths, name, PathCondition.ACTIVE))
+        act = partial(legs.set_paths, name, PathCondition.ACTIVE)
+        await self.change(name.dm_name(), "retry", act)
 
     async def ensure_mirror(self, name: MirrorName, table: MirrorTable) -> None:
         await self.change(name.dm_name(), "set up", partial(mirrors.ensure, name, table))
@@ -228,45 +230,6 @@ def _refuse_discards(device: str) -> None:
         sysfs.write_attribute(limit, "0")
 
 
-def _ensure_leg(name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
-    table = tables.leg(tuple(sysfs.device_number(path) for path in paths), size_bytes)
-    return active_table.ensure(name.dm_name(), name.dm_uuid(), table, ioctl.INTERNAL)
-
-
-def _leg_status(name: MultipathName) -> MultipathStatus:
-    table = tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid()))
-    return MultipathStatus(
-        paths=tuple((sysfs.number_name(number), state) for number, state in _conditions(name)),
-        queues_io=table is not None and table.queues_io,
-    )
-
-
-def _conditions(name: MultipathName) -> tuple[tuple[str, PathCondition], ...]:
-    """Returns the condition of each of the leg's paths, by device number."""
-    status = ioctl.call(Command.TABLE_STATUS, name.dm_name(), flags=Flag.NOFLUSH)
-    return tables.read_leg_status(status.targets)
-
-
-def _release_leg(name: MultipathName) -> None:
-    if tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid())) is not None:
-        _release(name.dm_name())
-
-
-def _set_paths(name: MultipathName, wanted: PathCondition) -> None:
-    active_table.own(name.dm_name(), name.dm_uuid())
-    verb = "fail_path" if wanted is PathCondition.FAILED else "reinstate_path"
-    for number, state in _conditions(name):
-        if state is not wanted:
-            ioctl.call(Command.TARGET_MESSAGE, name.dm_name(), message=f"{verb} {number}")
-
-
-def _suspend_leg(name: MultipathName) -> None:
-    table = tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid()))
-    if table is not None and table.queues_io:
-        flags = Flag.SUSPEND | Flag.NOFLUSH | Flag.SKIP_LOCKFS
-        ioctl.call(Command.DEV_SUSPEND, name.dm_name(), flags=flags)
-
-
 def _swap_for_error(name: str) -> None:
     size_bytes = tables.size_bytes(active_table.read(name))
     active_table.swap(name, tables.error(size_bytes), ioctl.INTERNAL)
@@ -324,10 +287,6 @@ def _holders(name: str) -> tuple[str, ...]:
     )
 
 
-def _release(name: str) -> None:
-    ioctl.call(Command.TARGET_MESSAGE, name, message="fail_if_no_path")
-
-
 def _remove(name: str) -> None:
     """Removes the device. The kernel does not wait for I/O in flight, because it relies on the last
     user to have none. But md (6.12) does not count its flushes, and may release a failed member
@@ -338,7 +297,7 @@ def _remove(name: str) -> None:
     if quiet:
         if LegName.parse(answer.uuid) or LinkName.parse(answer.uuid):
             with contextlib.suppress(OSError):  # an error table: nothing is held
-                _release(name)
+                legs.fail_if_no_path(name)
         ioctl.call(Command.DEV_SUSPEND, name, flags=Flag.SUSPEND | Flag.SKIP_LOCKFS)
     try:
         ioctl.call(Command.DEV_REMOVE, name, udev=ioctl.INTERNAL)
@@ -346,6 +305,7 @@ def _remove(name: str) -> None:
         if quiet:
             ioctl.call(Command.DEV_SUSPEND, name, udev=ioctl.udev_flags(answer.uuid))
         raise
+    legs.forget(name)
 
 
 def _devices() -> tuple[DmDevice, ...]:
