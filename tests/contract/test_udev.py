@@ -5,15 +5,18 @@ import asyncio
 import os
 import struct
 import subprocess
+from pathlib import Path
 
 import pytest
 
 from tests.contract.lab_world import TLS, aside
+from tests.contract.parity_stack import ParityStack, devices
 from tests.contract.test_md import LEG_SIZE, SIZE, UUID, Stack
 from tests.contract.test_nbd import connect, until_dead
 from tests.contract.test_thin_pools import NAME as POOL
 from tests.contract.test_thin_pools import make_pooled
 from tests.contract.world import World
+from tests.waiting import until
 from vastskyd.kernel.call_client import CallClient
 from vastskyd.kernel.call_worker import start
 from vastskyd.model import device_names
@@ -165,6 +168,34 @@ async def test_legs_of_a_stopped_array_are_not_assembled_by_udev(world: World) -
     await aside("udevadm trigger --settle --action=add --subsystem-match=block")
     assert await world.kernel.md.arrays() == ()
     assert not [name for name in os.listdir("/sys/block") if name.startswith("md")]
+
+
+# Holds the first event of md99 between 56-vastsky.rules and mdadm's rules, until the array runs.
+DELAY_RULE = (
+    'KERNEL=="md99", ACTION=="add", PROGRAM="/usr/bin/timeout 60 /bin/sh -c'
+    " 'touch /run/md99-added;"
+    " while grep -qx -e clear -e inactive /sys/block/md99/md/array_state; do sleep 0.1; done'\"\n"
+)
+
+
+async def test_an_array_that_starts_during_its_event_is_left_alone(world: World) -> None:
+    """A journal's array has no legs yet when it is added, and contains an md superblock."""
+    stack = ParityStack(world)
+    await stack.start()
+    await stack.stop(stack.array)
+    await stack.stop(stack.journal)
+    rule = Path("/etc/udev/rules.d/57-delay.rules")
+    await asyncio.to_thread(rule.write_text, DELAY_RULE)
+    try:
+        await aside("udevadm settle && udevadm control --reload")
+        await aside("echo md99 > /sys/module/md_mod/parameters/new_array")
+        await until(Path("/run/md99-added").exists)
+        await aside(f"mdadm --assemble /dev/md99 {' '.join(devices(stack.journal_legs))}")
+        await aside("udevadm settle")
+        assert [name for name in os.listdir("/sys/block") if name.startswith("md")] == ["md99"]
+        await assert_left_alone("/dev/md99")
+    finally:
+        await aside(f"rm {rule}; udevadm control --reload; mdadm --stop --scan; true")
 
 
 async def test_an_extent_of_a_dead_export_is_not_assembled_by_udev(world: World) -> None:

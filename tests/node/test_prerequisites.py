@@ -68,6 +68,7 @@ def test_requirements_depend_on_roles_and_settings() -> None:
 
     assert missing(Role.MANAGER) == ""
     assert "mdadm" not in missing(Role.STORAGE)
+    assert "63-vastsky.rules" in missing(Role.HEAD), "it hides journals from mdadm"
     assert "qemu" in missing(Role.STORAGE)
     assert "qemu" not in missing(Role.STORAGE, nbd=False) + missing(Role.HEAD)
     assert "raid1, nbd, tls;" in missing(Role.HEAD)

@@ -46,10 +46,10 @@ def needs_of(roles: Collection[Role], networks: int, *, nbd: bool, tls: bool) ->
     """`nbd` and `tls` state whether the cluster uses them for new volumes."""
     if Role.STORAGE not in roles and Role.HEAD not in roles:
         return Needs()
-    needs = Needs(["dm-mod"], ["dmsetup", "udevadm"], ["vastskyd.service", "56-vastsky.rules"])
+    needs = Needs(["dm-mod"], ["dmsetup", "udevadm"], ["vastskyd.service"])
+    needs.files += ["56-vastsky.rules", "63-vastsky.rules"]
     if Role.STORAGE in roles:
         needs.programs.append("wipefs")
-        needs.files.append("63-vastsky.rules")
         if nbd:
             needs.programs.append("qemu-storage-daemon")
             needs.files.append("vastsky-export@.service")
