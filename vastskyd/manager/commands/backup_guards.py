@@ -1,6 +1,6 @@
 """Refuses the requests that would disturb a backup or a restore."""
 
-from vastskyd.manager.commands.copies import older_release
+from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.backups import JOB_KINDS, knows_backups, tasks_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import (

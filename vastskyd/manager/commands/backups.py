@@ -5,10 +5,10 @@ from datetime import time
 
 import msgspec
 
-from vastskyd.manager.commands.copies import older_release
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
 from vastskyd.manager.commands.snapshots import check_space
 from vastskyd.manager.rules.backup_snapshots import older_head, start_backup
+from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.backup_times import DAY_S, find_zone, first_time_s, next_time_s
 from vastskyd.manager.state.backups import (
     backup_in_progress,

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.commands.copies import check_reported, older_release
+from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import SetClusterCache, SetVolumeCache

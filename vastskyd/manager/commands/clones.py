@@ -10,7 +10,6 @@ import msgspec
 from vastskyd.manager.commands.copies import check_layout
 from vastskyd.manager.commands.guest_disks import check_guest_sectors, check_managers
 from vastskyd.manager.commands.snapshots import (
-    check_pools,
     check_space,
     check_steps,
     ensure_pool,
@@ -18,6 +17,7 @@ from vastskyd.manager.commands.snapshots import (
 )
 from vastskyd.manager.rules.clones import with_clone, with_clone_segments
 from vastskyd.manager.rules.copy_changes import missing_bytes
+from vastskyd.manager.rules.releases import check_pools
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy

@@ -11,6 +11,7 @@ from vastskyd.manager.rules.copy_changes import (
     with_geometry,
 )
 from vastskyd.manager.rules.layout_changes import begin_change, new_legs_fit
+from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.rules.widening import widest
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.clones import check_copied
@@ -225,26 +226,6 @@ def check_raid456(context: PlanningContext, *heads: NodeId) -> None:
 
 def has_parity_volumes(context: PlanningContext) -> bool:
     return any(map(uses_parity, context.records.volumes.values()))
-
-
-def check_reported(context: PlanningContext, nodes: list[NodeId]) -> None:
-    """Raises ConflictError if the nodes only seem to lack a feature, because this manager has no
-    report from them yet."""
-    if all(context.node_status[node].report is None for node in nodes):
-        raise ConflictError(
-            f"{', '.join(nodes)} has just connected, and has not reported its features yet",
-            hint="try again in a moment",
-        )
-
-
-def older_release(nodes: list[NodeId], what: str) -> ConflictError:
-    return ConflictError(
-        f"{what} is not supported on {', '.join(nodes)}, where an older vastskyd runs",
-        hint=(
-            "upgrade vastskyd there first: `vastskyctl status` lists the releases. If it has "
-            "just started, try again in a moment"
-        ),
-    )
 
 
 def _space_hint(context: PlanningContext) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from vastskyd.manager.commands.copies import older_release
+from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.guest_disks import older_managers
 from vastskyd.manager.state.sector_sizes import differing_disks, sector_bytes

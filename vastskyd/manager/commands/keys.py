@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from vastskyd.manager.commands.copies import check_reported, older_release
+from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import older_nodes
 from vastskyd.model.api.requests import SetKey

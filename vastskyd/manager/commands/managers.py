@@ -2,13 +2,14 @@
 
 import msgspec
 
-from vastskyd.manager.commands.copies import has_parity_volumes, older_release
+from vastskyd.manager.commands.copies import has_parity_volumes
 from vastskyd.manager.commands.guest_disks import check_new_managers
 from vastskyd.manager.commands.keys import check_key_managers
 from vastskyd.manager.commands.placement import check_placement_managers
 from vastskyd.manager.commands.service_checks import check_service_managers
 from vastskyd.manager.commands.uses import check_releases
 from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
+from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import SetManagers
 from vastskyd.model.cluster.jobs import Job, JobKind

@@ -4,10 +4,10 @@ from collections.abc import Iterable
 
 import msgspec
 
-from vastskyd.manager.commands.copies import older_release
 from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.rules.balance import MOVING_JOBS
 from vastskyd.manager.rules.move_planner import ESTIMATE_STEPS, NO_SPACE, MovePlanner
+from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.disk_classes import check_class, is_outside_class

@@ -3,9 +3,9 @@
 import ipaddress
 from collections.abc import Iterable
 
-from vastskyd.manager.commands.copies import check_reported, older_release
 from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.commands.uses import check_not_shared_and_served
+from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Volume

@@ -6,7 +6,6 @@ which the volume's head runs (manager/rules/pools.py); if it is detached, at its
 
 import msgspec
 
-from vastskyd.manager.commands.copies import check_reported, older_release
 from vastskyd.manager.rules.pools import (
     with_changed_snapshot,
     with_pool,
@@ -14,11 +13,12 @@ from vastskyd.manager.rules.pools import (
     with_step,
     without_device,
 )
+from vastskyd.manager.rules.releases import check_pools
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.pool_growth import snapshot_error
-from vastskyd.manager.state.pools import find_snapshot, free_name, older_hosts, time_name
+from vastskyd.manager.state.pools import find_snapshot, free_name, time_name
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.model.api.requests import (
     AttachSnapshot,
@@ -112,13 +112,6 @@ def ensure_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]
         )
     check_pools(context, "a snapshot")
     return with_pool(context, volume)
-
-
-def check_pools(context: PlanningContext, what: str) -> None:
-    """Raises ConflictError unless all online hosts support thin pools."""
-    if older := older_hosts(context):
-        check_reported(context, older)
-        raise older_release(older, what)
 
 
 def get_snapshot(context: PlanningContext, text: str, name: str) -> tuple[Volume, Pool, Snapshot]:

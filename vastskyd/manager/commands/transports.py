@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.commands.copies import check_reported
+from vastskyd.manager.rules.releases import check_reported
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.sector_sizes import differing_disks, sector_bytes
 from vastskyd.model.api.requests import SetClusterTransport, SetVolumeTransport

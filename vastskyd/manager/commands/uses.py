@@ -4,9 +4,9 @@ from collections.abc import Iterable
 
 import msgspec
 
-from vastskyd.manager.commands.copies import check_reported, older_release
 from vastskyd.manager.rules.hand_over_checks import can_take_over
 from vastskyd.manager.rules.managers import managers_of
+from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.rules.uses import end_attach_jobs, withdraw_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import live_uses, use_on, with_state, with_use

@@ -9,16 +9,12 @@ from vastskyd.manager.commands.caches import check_cache
 from vastskyd.manager.commands.copies import (
     check_layout,
     check_raid456,
-    older_release,
 )
 from vastskyd.manager.commands.guest_disks import check_managers
 from vastskyd.manager.commands.keys import check_key, key_for_new_volume
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
 from vastskyd.manager.commands.placement import check_new_placement
 from vastskyd.manager.commands.service_checks import check_service_head
-from vastskyd.manager.commands.snapshots import (
-    check_pools,
-)
 from vastskyd.manager.commands.transports import check_head, check_transport
 from vastskyd.manager.commands.uses import (
     FEATURE,
@@ -32,6 +28,7 @@ from vastskyd.manager.rules.attachment import attach_on, detach, is_interrupted,
 from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
 from vastskyd.manager.rules.detached_repair import attach_for_use
 from vastskyd.manager.rules.pools import new_pool
+from vastskyd.manager.rules.releases import check_pools, older_release
 from vastskyd.manager.rules.scrub import begin_scrub
 from vastskyd.manager.rules.uses import end_attach_jobs
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from vastskyd.manager.rules.pools import with_pool, with_step, without_device
+from vastskyd.manager.rules.releases import check_pools
 from vastskyd.manager.state.backups import (
     knows_backups,
     put_plan,
@@ -20,7 +21,7 @@ from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.pool_growth import snapshot_error
-from vastskyd.manager.state.pools import is_thin, older_hosts, pool_report
+from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.sector_sizes import sector_bytes
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
 from vastskyd.model.cluster.jobs import Job
@@ -87,11 +88,7 @@ def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
         return volume, volume.pool
     if volume.growing:
         raise ConflictError(f"volume {volume.name} is growing", hint=wait)
-    if older := older_hosts(context):
-        raise ConflictError(
-            f"a backup needs a snapshot, which {', '.join(older)} has not reported as supported",
-            hint=_UPGRADE,
-        )
+    check_pools(context, "the snapshot for a backup")
     return with_pool(context, volume)
 
 

@@ -8,10 +8,11 @@ other tasks. Opening a target is short, and does not wait for other tasks.
 
 import msgspec
 
-from vastskyd.manager.rules.attachment import begin_attachment, is_interrupted
+from vastskyd.manager.rules.attachment import FIRST_CONTACT_S, begin_attachment, is_interrupted
 from vastskyd.manager.rules.backup_results import fail_task, record_success, release_source
 from vastskyd.manager.rules.backup_snapshots import older_head
 from vastskyd.manager.rules.detached_repair import RepairCheck
+from vastskyd.manager.state.absences import awaits_storage_host
 from vastskyd.manager.state.backups import (
     RESTORE_STEPS,
     knows_backups,
@@ -156,7 +157,8 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
     elif task.head is None:
         return
     elif status is not None and status.ended and not status.error_code:
-        record_success(context, task, status)
+        if not _awaits_hosts(context, task):
+            record_success(context, task, status)
     elif task.work.operation in _CHECKS and pending_restore(context, task):
         _requeue(context, msgspec.structs.replace(task, runs=0))
     elif _is_interrupted(context, task, task.head):
@@ -168,6 +170,14 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
     elif status is not None and status.ended:
         message = f"on {task.head}: {status.message}"
         fail_task(context, task, from_code(status.error_code, message, status.hint))
+
+
+def _awaits_hosts(context: PlanningContext, task: BackupTask) -> bool:
+    """Returns whether a restore should not place its volume yet. Without the hosts that are
+    reconnecting, it could lack space, or lose its parity or its thin pool."""
+    if task.work.operation is not Operation.FIND or not awaits_storage_host(context):
+        return False
+    return context.job_waited_s(context.records.jobs[task.id], "hosts") < FIRST_CONTACT_S
 
 
 def _await_shutdown(context: PlanningContext, task: BackupTask, head: NodeId) -> None:

@@ -3,10 +3,11 @@
 import msgspec
 
 from vastskyd.manager.rules.pools import with_pool, with_snapshot, without_device
+from vastskyd.manager.rules.releases import check_pools
 from vastskyd.manager.state.clones import source_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pool_growth import snapshot_error
-from vastskyd.manager.state.pools import older_hosts, time_name
+from vastskyd.manager.state.pools import time_name
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, Snapshot, SnapshotSchedule
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
@@ -53,8 +54,7 @@ def _with_due_snapshot(
         raise ConflictError(f"it is still being copied from volume {source.name}")
     pool = volume.pool
     if pool is None:
-        if older := older_hosts(context):
-            raise ConflictError(f"an older vastskyd runs on {', '.join(older)}")
+        check_pools(context, "a snapshot")
         if volume.growing:
             raise ConflictError("its first snapshot has to wait until it has grown")
         volume, pool = with_pool(context, volume)
