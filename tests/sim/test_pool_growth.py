@@ -236,6 +236,22 @@ def test_daemon_restart_does_not_degrade_new_segments() -> None:
     simulate(body, lambda: SimCluster(64, TWO_STORES, restart_s=3.0, disk_bytes=512 * MIB))
 
 
+def test_restart_of_a_full_host_does_not_degrade_a_full_pool() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 2)
+        explain = requests.ExplainPlacement(size_bytes=16 * MIB, copies=2)
+        await cluster.create("filler", (await cluster.ask(explain)).largest_bytes)
+        await cluster.join("s4", *APART["s1"][0], disks=1, disk_bytes=2 * GIB)
+        await stall(cluster, 200)
+        disks = (await cluster.ask(requests.ListDisks())).disks
+        assert [disk.free_bytes for disk in disks if disk.node == "s1"] == [0]
+        cluster.world.kill_daemon("s1")
+        await asyncio.sleep(20)
+        assert {len(each.legs) for each in cluster.state_of("v").segments} == {2}
+
+    simulate(body, lambda: SimCluster(64, TWO_STORES, restart_s=3.0, disk_bytes=250 * MIB))
+
+
 def test_volume_growth_moves_off_a_host_that_stays_down() -> None:
     async def body(cluster: SimCluster) -> None:
         await attach_idle(cluster, size_bytes=16 * MIB)

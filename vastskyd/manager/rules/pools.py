@@ -6,7 +6,7 @@ may repeat a step, and another head continues where the last one stopped.
 
 import msgspec
 
-from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_restarting
+from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_segments import new_segments
 from vastskyd.manager.state.placement import describe_legs
@@ -14,6 +14,7 @@ from vastskyd.manager.state.pool_growth import (
     Extension,
     find_extension,
     first_extension,
+    restarting_hosts,
     snapshot_error,
 )
 from vastskyd.manager.state.pools import (
@@ -154,9 +155,9 @@ def _extend(context: PlanningContext, volume: Volume, report: PoolReport) -> Non
         f" and {format_size(space.metadata_bytes)} of metadata space"
     )
     if not extension.is_complete(volume):
-        absent = absent_nodes(context)
-        if any(is_restarting(context, node) for node in absent):
+        if restarting_hosts(context, volume):
             return
+        absent = absent_nodes(context)
         legs = f"{extension.copies} of {volume.copies} copies"
         if LAYOUTS[volume.layout].parity_legs:
             legs = describe_legs(extension.copies, LAYOUTS[extension.layout].parity_legs)

@@ -45,6 +45,7 @@ from vastskyd.model.cluster.pools import (
 )
 from vastskyd.model.cluster.records import DiskState, Layout, Leg, Volume
 from vastskyd.model.errors import NoSpaceError
+from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.units import MIB, align_down, format_size
 
@@ -83,6 +84,14 @@ def _is_usable(context: PlanningContext, leg: Leg) -> bool:
     return disk is not None and disk.state is DiskState.ONLINE and context.takes_extents(disk.node)
 
 
+def restarting_hosts(context: PlanningContext, volume: Volume) -> list[NodeId]:
+    """Returns the restarting hosts that would give the pool's new segments fewer copies. A full
+    host does so too, since its legs lower `usable_copies`."""
+    holders = (context.node_of(leg.extent) for each in volume.segments for leg in each.legs)
+    nodes = {*absent_nodes(context), *filter(None, holders)}
+    return sorted(node for node in nodes if is_restarting(context, node))
+
+
 def first_extension(context: PlanningContext, volume: Volume) -> Extension:
     """Returns the segments that a volume gets for its first snapshot. Raises NoSpaceError."""
     assert volume.pool is not None  # noqa: S101 - it is recorded with its first segments
@@ -96,7 +105,7 @@ def first_extension(context: PlanningContext, volume: Volume) -> Extension:
     spaces = suitable(context, volume, context.free_spaces())
     if found := _find(context, volume, sizes, spaces, usable_copies(context, volume)):
         # A restart of a daemon or of the manager is no reason to start with fewer copies.
-        restarting = [node for node in absent_nodes(context) if is_restarting(context, node)]
+        restarting = restarting_hosts(context, volume)
         if restarting and not found.is_complete(volume):
             raise NoSpaceError(
                 f"the first snapshot of volume {volume.name} cannot get all its legs:"
