@@ -278,6 +278,27 @@ def test_a_removed_export_lets_nothing_through_and_the_old_epoch_is_gone() -> No
     sim(test)
 
 
+def test_an_export_that_is_removed_while_its_paths_end_stays_removed() -> None:
+    """The real target runs one command of a server at a time."""
+
+    async def test(stack: Stack) -> None:
+        await stack.create()
+        exports, extent = stack.storage[1].exports, by_hand.extent(1)
+        (export,) = await exports.exports()
+        stack.world.hosts["store1"].media[0].slow_s = 1.0
+        write = asyncio.create_task(stack.write(2, 22))
+        await asyncio.sleep(0.3)
+        removal = asyncio.create_task(exports.remove(by_hand.HEAD, extent))
+        await asyncio.sleep(0.1)
+        with pytest.raises(NotFoundError):
+            await exports.end_paths(by_hand.HEAD, extent, export.epoch)
+        await removal
+        assert await exports.exports() == ()
+        write.cancel()
+
+    sim(test)
+
+
 def test_servers_admit_only_their_head() -> None:
     async def test(stack: Stack) -> None:
         await stack.export(1)

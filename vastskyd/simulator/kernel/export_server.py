@@ -113,6 +113,7 @@ class ServerProcess:
         self.addresses: tuple[str, ...] = spec.addresses
         self.encryption: Encryption = spec.encryption
         self.exports: dict[ExtentId, Served] = {}
+        self.lock = asyncio.Lock()
 
     def die(self) -> None:
         for served in self.exports.values():

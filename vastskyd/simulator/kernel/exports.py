@@ -4,6 +4,8 @@ They survive the end of vastskyd, but not a power failure.
 """
 
 import asyncio
+import contextlib
+from collections.abc import AsyncIterator
 
 from vastskyd.model.errors import (
     BusyError,
@@ -107,9 +109,7 @@ class FakeExports:
             server.exports[export.extent] = Served(self._host, export, block, _is_slow)
 
     async def remove(self, head: NodeId, extent: ExtentId) -> None:
-        async with self._door.step("exports.remove"):
-            await self._kernel.latency()
-            server = self._host.servers.get(head)
+        async with self._door.step("exports.remove"), self._server(head) as server:
             served = None if server is None else server.exports.get(extent)
             if server is None or served is None:
                 return
@@ -121,9 +121,7 @@ class FakeExports:
     async def end_paths(
         self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
     ) -> None:
-        async with self._door.step("exports.end_paths"):
-            await self._kernel.latency()
-            server = self._host.servers.get(head)
+        async with self._door.step("exports.end_paths"), self._server(head) as server:
             served = None if server is None else server.exports.get(extent)
             if server is None or served is None or served.export.epoch != epoch:
                 raise NotFoundError(f"{extent} is not served to {head} at epoch {epoch}")
@@ -134,9 +132,19 @@ class FakeExports:
                 # restores it.
                 self._kernel.spawn(self._forget(server, served))
                 raise BusyError(f"the disk of {extent} still holds requests")
+            if self._host.servers.get(head) is not server:
+                raise UnreachableError(f"the server for {head} has ended")
             server.exports[extent] = Served(
                 self._host, served.export, served.block, _is_slow, write_back=write_back
             )
+
+    @contextlib.asynccontextmanager
+    async def _server(self, head: NodeId) -> AsyncIterator[ServerProcess | None]:
+        """Excludes other changes of the server's exports, like the real target's lock."""
+        await self._kernel.latency()
+        server = self._host.servers.get(head)
+        async with contextlib.nullcontext() if server is None else server.lock:
+            yield self._host.servers.get(head)
 
     async def _forget(self, server: ServerProcess, served: Served) -> None:
         await self._left(served, None)
