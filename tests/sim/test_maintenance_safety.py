@@ -135,6 +135,17 @@ def test_empty_moves_single_copies(use: str) -> None:
     simulate(body, lambda: SimCluster(5, APART))
 
 
+def test_empty_does_not_blame_space_if_a_volume_needs_every_host() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attached(cluster, copies=3)
+        job = await cluster.start_job(maintain("s1", empty=True))
+        message = await still_running(cluster, job)
+        assert "no other host can take the legs of v" in message
+        assert "delete volumes" not in message
+
+    simulate(body, lambda: SimCluster(6, APART))
+
+
 @pytest.mark.parametrize("force", [False, True])
 def test_empty_waits_and_names_a_single_copy_that_fits_nowhere(force: bool) -> None:
     async def body(cluster: SimCluster) -> None:

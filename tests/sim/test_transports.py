@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.test_cluster import at_the_end, attached, simulate
 from tests.sim.test_recover import lose, recover
 from vastskyd.model.api import requests
@@ -85,6 +85,29 @@ def test_acknowledged_write_survives_a_targets_power_loss(transport: Transport) 
         await at_the_end(cluster, HEAD)
 
     simulate(body, plain)
+
+
+def test_only_manager_is_not_switched_off_during_a_transport_change() -> None:
+    """A leg that changes its transport cannot reconnect without the manager."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create(copies=3)
+        await cluster.attach(head="n2")
+        await cluster.ask(requests.SetVolumeTransport(volume="v", transport=Transport.ISCSI))
+        await cluster.do(requests.MaintainNode(node="n1"))
+        cluster.world.power_cut("n1")
+        async with asyncio.timeout(30):
+            assert await cluster.checker.write("n2", "v", 0)
+        cluster.power_on("n1")
+        await cluster.ask(requests.ResumeNode(node="n1"))
+
+        def is_changed() -> bool:
+            legs = (leg for each in cluster.state_of("v").segments for leg in each.legs)
+            return all(leg.transport is Transport.ISCSI for leg in legs)
+
+        await cluster.until("the change is complete", 120, is_changed)
+
+    simulate(body, lambda: SimCluster(11, TOGETHER, encryption=Encryption.NONE))
 
 
 def test_one_leg_at_a_time_changes_its_transport() -> None:

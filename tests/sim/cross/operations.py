@@ -559,8 +559,8 @@ class EmptyHead(MaintainHead):
     needs_space = empty = True
 
     def impossible(self) -> str:
-        setup = self.scenario.setup
-        return "no other host" if setup.copies >= setup.hosts else ""
+        legs = self.cluster.state_of(self.scenario.name).copies  # it may have been widened
+        return "no other host" if legs >= self.scenario.setup.hosts else ""
 
 
 class ChangeManagers(Operation):

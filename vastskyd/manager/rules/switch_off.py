@@ -10,9 +10,11 @@ from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.managers import managers_of
 from vastskyd.manager.rules.migration import volumes_without_space
 from vastskyd.manager.rules.redundancy import rebuild_bytes
+from vastskyd.manager.rules.transport_changes import is_switching
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.geometry import count_domains
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.uses import use_on
 from vastskyd.manager.state.waiting import waiting_for_disks
@@ -105,6 +107,10 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
         return
     yield from _missing_copies(context, node, plan)
     cluster = context.records.the_cluster()
+    if not cluster.managers and cluster.manager == node.id:
+        volumes = context.records.volumes.values()
+        if names := [volume.name for volume in volumes if is_switching(context, volume)]:
+            yield f"waiting for the legs of {_names(names)} to reconnect"
     if cluster.new_managers and node.id in (*managers_of(cluster), *cluster.new_managers):
         yield "waiting for the change of managers to end"
     elif missing := _missing_managers(context, node):
@@ -127,13 +133,25 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
         if is_unmirrored(volume, segment)
         and lacks_space_for_change(context, volume, to_copy(volume, segment))
     }
+    moving = {volume.name for volume, _, _ in legs} - stuck
+    if wide := stuck & {volume.name for volume, _, _ in legs if _needs_every_host(context, volume)}:
+        stuck -= wide
+        yield (
+            f"no other host can take the legs of {_names(wide)}, since all hosts with disks are"
+            " needed; enrol disks on another host, or reduce the number of copies or legs"
+        )
     if stuck and (absent := [each for each in absent_nodes(context) if each != node.id]):
         cause = describe_absences(context, absent)
         yield f"no other host has space for {_names(stuck)} while {cause}"
     elif stuck:
         yield f"no other host has space for {_names(stuck)}; enrol disks or delete volumes"
-    if moving := {volume.name for volume, _, _ in legs} - stuck:
+    if moving:
         yield f"moving the legs of {_names(moving)} to other hosts"
+
+
+def _needs_every_host(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume has more legs than there are hosts that are not being emptied."""
+    return volume.copies > count_domains(context, volume.copies, now=False) > 0
 
 
 def is_unmirrored(volume: Volume, segment: Segment) -> bool:

@@ -4,8 +4,15 @@ import msgspec
 
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import leg_statuses
-from vastskyd.model.cluster.records import AttachmentState, Leg, Segment, Transport, Volume
+from vastskyd.manager.state.leg_status import leg_statuses, reachable
+from vastskyd.model.cluster.records import (
+    AttachmentState,
+    Leg,
+    LegState,
+    Segment,
+    Transport,
+    Volume,
+)
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.reported_state import LegCondition
 
@@ -17,8 +24,31 @@ def change_transports(context: PlanningContext) -> None:
             continue
         if volume.attachment is None:
             _change(context, volume, late)
-        elif volume.attachment.state is AttachmentState.ATTACHED:
+        elif volume.attachment.state is AttachmentState.ATTACHED and not _is_paused(context):
             _change(context, volume, _next(context, volume, late))
+
+
+def _is_paused(context: PlanningContext) -> bool:
+    """Returns whether the only manager may be switched off. Without it, a head does not learn the
+    new endpoints of a leg."""
+    cluster = context.records.the_cluster()
+    node = None if cluster.managers else context.records.nodes.get(cluster.manager)
+    return node is not None and node.maintenance is not None
+
+
+def is_switching(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume's head has yet to connect a leg over its new transport."""
+    if volume.attachment is None:
+        return False
+    statuses = leg_statuses(context, volume)
+    return any(
+        status.transport is not leg.transport or status.away
+        for leg in _legs(volume)
+        if (status := statuses.get(leg.extent)) is not None
+        and leg.state is LegState.IN_SYNC
+        and context.node_of(leg.extent) != volume.attachment.head
+        and reachable(context, leg.extent)
+    )
 
 
 def _late_legs(context: PlanningContext, volume: Volume) -> frozenset[ExtentId]:

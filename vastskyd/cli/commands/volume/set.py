@@ -113,6 +113,7 @@ def set_(
     default). A new --copies, --layout or --legs supersedes a change in progress.
 
     A transport change switches one leg at a time, and I/O to that leg pauses for a few seconds.
+    On an attached volume, it waits while the only manager is in maintenance.
 
     The schedule never deletes snapshots that were created manually. Turning it off keeps the
     existing snapshots.
