@@ -45,7 +45,9 @@ def test_attach_waits_while_a_large_source_gets_its_pool(is_attached: bool) -> N
         assert "it waits for its snapshot of volume v" in view.message
         for job in jobs:
             message = await message_of(cluster, job)
-            assert message == "source v: preparing extents on n1, n2; 1.1 GiB left to zero"
+            assert message == (
+                "source v: preparing extents on n1, n2; 1.1 GiB remaining to be zeroed"
+            )
         attach = await cluster.job(jobs[1])
         assert attach.state is JobState.DONE, attach.message
         assert not (await cluster.volume("w")).clone_pending

@@ -259,8 +259,8 @@ class RecoveryMode:
             raise ConflictError(
                 f"the rebuilt records would be incomplete; missing: {'; '.join(rebuilt.missing)}",
                 hint=(
-                    "start these hosts and try again, or continue without them: `vastskyctl "
-                    "cluster recover --allow-missing`"
+                    "start any missing hosts and try again, or continue without what is missing:"
+                    " `vastskyctl cluster recover --allow-missing`"
                 ),
             )
         view = self._view(rebuilt)

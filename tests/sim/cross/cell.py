@@ -143,7 +143,7 @@ async def _attempt(operation: Operation, *reasons: str) -> Outcome:
 
 
 def _progress(job: Job) -> tuple[int, list[str]]:
-    return job.done_bytes, re.findall(r"\S+ \S+ left to zero", job.message)
+    return job.done_bytes, re.findall(r"\S+ \S+ remaining to be zeroed", job.message)
 
 
 async def _follow(operation: Operation, job: Job, patience_s: float) -> Outcome:

@@ -206,7 +206,7 @@ class PoolFull(State):
             return "in use"  # by the writes that wait
         if isinstance(operation, operations.MaintainHead) and self.scenario.setup.shared:
             return "space|room|full"  # the hand-over waits for the writes
-        return "space|room|full" if operation.needs_space else ""
+        return "space|room|full|can use only" if operation.needs_space else ""
 
     async def begin(self) -> None:
         scenario = self.scenario

@@ -161,7 +161,7 @@ def _preparing(context: PlanningContext, extents: Sequence[ExtentId]) -> str:
     if not message or not any(rate_bytes for _, _, rate_bytes in found):
         return message
     left_bytes = sum(extent.length_bytes - done_bytes for extent, done_bytes, _ in found)
-    return f"{message}; {format_size(left_bytes)} left to zero"
+    return f"{message}; {format_size(left_bytes)} remaining to be zeroed"
 
 
 def _head_obstacle(context: PlanningContext, volume: Volume) -> str:

@@ -101,8 +101,8 @@ def _check(view: views.RecoveryView, *, without_missing: bool) -> None:
     if view.missing and not without_missing:
         raise ConflictError(
             "hosts or disks are missing",
-            hint="start these hosts and try again, or continue without them: `vastskyctl cluster"
-            " recover --allow-missing`",
+            hint="start any missing hosts and try again, or continue without what is missing:"
+            " `vastskyctl cluster recover --allow-missing`",
         )
 
 
