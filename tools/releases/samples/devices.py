@@ -56,7 +56,7 @@ def _pool(volume: VolumeSpec, mapped_bytes: int) -> dict[str, Any]:
     table = pool_table(volume, tuple(f"segment{each.index}" for each in volume.segments))
     metadata, data = (
         tuple((each.device, each.offset_bytes, each.length_bytes) for each in part)
-        for part in (table.metadata, table.space)
+        for part in (getattr(table, "metadata", None) or table.map, table.space)  # `map` in 0.3.0
     )
     data_bytes = sum(each.length_bytes for each in table.space)
     initial = getattr(pool_tables, "initial_metadata", None) or pool_tables.first_map  # in 0.3.0
