@@ -48,7 +48,12 @@ def test_an_interrupted_first_start_is_repeated(site):
 def test_only_the_stores_certificates_connect_and_not_as_superuser(site, index):
     async def connect(user: str, tls) -> None:
         url = f"postgresql://{user}@127.0.0.1:{index.service.port}/postgres"
-        await (await asyncpg.connect(url, ssl=tls)).close()
+        try:
+            await (await asyncpg.connect(url, ssl=tls)).close()
+        finally:
+            # asyncpg does not wait for the TLS shutdown, which would outlast the event loop.
+            for transport in list(asyncio.get_running_loop()._transports.values()):
+                transport.abort()
 
     own = create_context(site.tls, server=False)
     foreign = create_context(create_tls(site.directory / "foreign"), server=False)
