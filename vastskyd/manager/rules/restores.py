@@ -10,6 +10,7 @@ from vastskyd.manager.rules.attachment import begin_detach, fence_dead_head
 from vastskyd.manager.rules.copy_changes import described
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.pools import new_pool
+from vastskyd.manager.rules.releases import check_reported
 from vastskyd.manager.state.backups import tasks_of, usable_heads
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
 from vastskyd.manager.state.context import PlanningContext, placement_policy
@@ -22,7 +23,7 @@ from vastskyd.manager.state.pools import older_hosts
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, LAYOUTS
 from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
@@ -55,6 +56,7 @@ def create_restored_volume(
             f"the backup is of an encrypted volume, which {', '.join(older)} cannot have",
             hint="upgrade vastskyd there: `vastskyctl status` lists the releases",
         )
+    _check_reports(context, original)
     copies, layout = _geometry(context, original, task)
     thin = original.thin and not older_hosts(context)
     pool = new_pool(context, original.size_bytes, ()) if thin else None
@@ -96,6 +98,14 @@ def create_restored_volume(
         volume=msgspec.structs.replace(original, id=volume.id, name=name),
     )
     context.records.put(msgspec.structs.replace(task, work=work, head=None, run=None, runs=0))
+
+
+def _check_reports(context: PlanningContext, original: BackedUpVolume) -> None:
+    """Raises ConflictError if the volume would lose its thin pool or its layout only because a
+    connected host has not reported its features."""
+    needs_features = original.thin or original.layout not in ("", *BASIC_LAYOUTS)
+    if needs_features and (unconfirmed := older_hosts(context)):
+        check_reported(context, unconfirmed)
 
 
 def _for_guest(
