@@ -35,9 +35,9 @@ async def add_target(cluster: SimCluster, name: str = "nas", url: str = URL) -> 
     return cluster.world.backup_targets[url]
 
 
-async def prepare(cluster: SimCluster, head: str = "n2", *, thin: bool = False) -> FakeTarget:
+async def prepare(cluster: SimCluster, head: str = "n2", **settings: object) -> FakeTarget:
     """Adds the target, and attaches the volume v with data in its first grains."""
-    await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, thin=thin))
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, **settings))
     await cluster.attach(head=head)
     await write(cluster, *range(GRAINS))
     return await add_target(cluster)

@@ -63,6 +63,7 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
         forced=request.force,
         until_back=request.until_back or request.shutting_down,
         boot_id="" if report is None else report.boot_id,
+        life=report.life if report is not None and request.until_back else "",
         released=is_released(context, node),
         shutting_down=request.shutting_down,
     )

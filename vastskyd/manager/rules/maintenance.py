@@ -5,6 +5,7 @@ import msgspec
 
 from vastskyd.manager.rules.attachment import begin_detach, next_standby
 from vastskyd.manager.rules.layout_changes import lacks_space_for_change
+from vastskyd.manager.rules.rest import first_report_left_s
 from vastskyd.manager.rules.switch_off import (
     attached_to,
     is_unmirrored,
@@ -29,18 +30,31 @@ def follow_maintenance(context: PlanningContext) -> None:
             continue
         online = context.node_status[node.id].online
         report = context.node_status[node.id].report
-        is_new = plan.left or (report is not None and report.boot_id != plan.boot_id)
         if context.wall_s >= plan.until_s:
             end_maintenance(context, node, "its time limit has expired")
-        elif plan.until_back and online and is_new:
+        elif plan.until_back and report and not (plan.boot_id or plan.life or plan.shutting_down):
+            # The maintenance began before the node's first report to this manager.
+            known = msgspec.structs.replace(plan, boot_id=report.boot_id, life=report.life)
+            _put(context, node, known)
+        elif plan.until_back and online and _has_returned(context, node, plan):
             end_maintenance(context, node, "it is back")
-        elif not online and not plan.left:
+        elif not (online or plan.left or first_report_left_s(context, node.id)):
             _put(context, node, msgspec.structs.replace(plan, left=True))
         elif online:
             _move_volumes(context, node, plan)
             if plan.empty:
                 _move_single_copies(context, node)
             _end_job(context, node, plan)
+
+
+def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bool:
+    """Returns whether the node was offline. All nodes are offline for a manager that has just
+    started, so only their reports show whether they have restarted meanwhile."""
+    report = context.node_status[node.id].report
+    if plan.left or report is None:
+        return plan.left
+    is_remote = node.id != context.records.the_cluster().manager
+    return report.boot_id != plan.boot_id or (is_remote and plan.life not in ("", report.life))
 
 
 def _end_job(context: PlanningContext, node: Node, plan: Maintenance) -> None:

@@ -10,6 +10,7 @@ from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.managers import managers_of
 from vastskyd.manager.rules.migration import volumes_without_space
 from vastskyd.manager.rules.redundancy import rebuild_bytes
+from vastskyd.manager.rules.rest import first_report_left_s
 from vastskyd.manager.rules.transport_changes import is_switching
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
 from vastskyd.manager.state.caches import is_cached
@@ -108,6 +109,9 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     yield from _missing_copies(context, node, plan)
     cluster = context.records.the_cluster()
     if not cluster.managers and cluster.manager == node.id:
+        heads = (head for head, used in context.records.indexes.attached_on.items() if used)
+        if awaited := [head for head in heads if first_report_left_s(context, head)]:
+            yield f"waiting for {_names(awaited)} to report"
         volumes = context.records.volumes.values()
         if names := [volume.name for volume in volumes if is_switching(context, volume)]:
             yield f"waiting for the legs of {_names(names)} to reconnect"

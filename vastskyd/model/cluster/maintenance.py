@@ -10,7 +10,7 @@ from vastskyd.model.record import PointInTime, SparseRecord
 class Maintenance(SparseRecord):
     """While a node has this record, its copies are not rebuilt elsewhere."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"released": 2, "shutting_down": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"released": 2, "shutting_down": 2, "life": 2}
 
     until_s: PointInTime
     """When the maintenance expires."""
@@ -31,3 +31,5 @@ class Maintenance(SparseRecord):
     """The node was declared safe to switch off before this maintenance was changed or extended."""
     shutting_down: bool = False
     """The node's vastskyd is about to stop, and could not complete a hand-over."""
+    life: str = ""
+    """With `until_back`, the `life` that the node reported before the maintenance."""
