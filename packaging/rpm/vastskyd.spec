@@ -1,5 +1,5 @@
 Name:           vastskyd
-Version:        0.4.0
+Version:        0.5.0
 Release:        1%{?dist}
 Summary:        Cluster block storage: self-healing mirrored volumes
 License:        GPL-2.0-or-later
@@ -241,6 +241,9 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
+* Mon Dec 28 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.5.0-1
+- Raise the peer protocol to level 3
+
 * Sun Dec 27 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
 - Add RAID 5 and RAID 6 across hosts, with online widening and conversion
 - Add S3 object stores, in the cluster or standalone
