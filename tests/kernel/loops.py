@@ -27,11 +27,17 @@ def nobody_looks_for_one() -> Iterator[None]:
 
 @contextmanager
 def loop_device(directory: Path, size_bytes: int, sector_bytes: int = 512) -> Iterator[str]:
-    if os.geteuid() != 0 or not os.access("/dev/loop-control", os.W_OK):
-        pytest.skip("needs root and loop devices")
     image = directory / "disk"
     image.touch()
     os.truncate(image, size_bytes)
+    with attached(image, sector_bytes) as device:
+        yield device
+
+
+@contextmanager
+def attached(image: Path, sector_bytes: int = 512) -> Iterator[str]:
+    if os.geteuid() != 0 or not os.access("/dev/loop-control", os.W_OK):
+        pytest.skip("needs root and loop devices")
     with nobody_looks_for_one():
         made = subprocess.run(
             ["losetup", "--find", "--show", f"--sector-size={sector_bytes}", image],

@@ -1,5 +1,4 @@
-"""Connects to an export like a head, in a few lines: the newstyle handshake, then one request at a
-time."""
+"""A minimal NBD client, which connects to an export like a head."""
 
 import socket
 import ssl
@@ -9,14 +8,16 @@ _OPTION = b"IHAVEOPT"
 _OPTION_REPLY = 0x3E889045565A9
 _STARTTLS, _GO = 5, 7
 _ACK, _INFO = 1, 3
+WRITE, FLUSH, TRIM = 1, 3, 4
+FUA = 1
 
 
 class RefusedError(Exception):
     """The server refused, or hung up."""
 
 
-def _header(command: int, offset: int, length: int) -> bytes:
-    return struct.pack(">IHHQQI", 0x25609513, 0, command, 7, offset, length)
+def _header(command: int, offset: int, length: int, cookie: int = 7, flags: int = 0) -> bytes:
+    return struct.pack(">IHHQQI", 0x25609513, flags, command, cookie, offset, length)
 
 
 class NbdClient:
@@ -76,10 +77,19 @@ class NbdClient:
             self._socket.sendall(sent)
         except OSError as error:
             raise RefusedError(str(error)) from error
+        assert self.completion() == 7
+
+    def submit(self, command, cookie, offset=0, length=0, content=b"", flags=0) -> None:
+        """Sends a request without waiting for its `completion`."""
+        self._socket.sendall(_header(command, offset, length, cookie, flags) + content)
+
+    def completion(self) -> int:
+        """Returns the cookie of the next reply."""
         magic, failure, cookie = struct.unpack(">IIQ", self._receive(16))
-        assert (magic, cookie) == (0x67446698, 7)
+        assert magic == 0x67446698
         if failure:
             raise OSError(failure, "the server says so")
+        return cookie
 
     def _receive(self, length: int) -> bytes:
         found = b""

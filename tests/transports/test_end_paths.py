@@ -30,8 +30,8 @@ async def world() -> AsyncIterator[QemuWorld]:
 def over_socket(add_node: Any) -> Any:
     """Returns `add_node` changed so that the disk below the node is a server on a socket."""
 
-    def command(export: Export, device: str, aio: str) -> qmp_commands.Command:
-        name, node = add_node(export, device, aio)
+    def command(export: Export, device: str) -> qmp_commands.Command:
+        name, node = add_node(export, device)
         node["file"] = {"driver": "nbd", "server": {"type": "unix", "path": device}, "export": "d"}
         return name, node
 

@@ -72,6 +72,11 @@ class CachedDisk:
         with self._lock:
             return replace(self._counts)
 
+    def is_cached(self, offset: int) -> bool:
+        """Returns whether a volatile disk would lose a write to this byte with its cache."""
+        with self._lock:
+            return any(start <= offset < start + len(old) for _, start, old in self._undo)
+
     def power_on(self) -> None:
         if self._thread is not None:
             return

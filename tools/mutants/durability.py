@@ -131,8 +131,16 @@ MUTANTS = (
         "flush-export",
         "the export server drops the heads' flushes",
         _COMMANDS,
-        (f'"aio": aio,\n            {_CACHE}', f'"aio": aio,\n            {_NO_CACHE}'),
+        (f'"aio": AIO,\n            {_CACHE}', f'"aio": AIO,\n            {_NO_CACHE}'),
         _SERVED,
+    ),
+    Mutant(
+        "fua-in-thread-pool",
+        "QEMU 10.0 acknowledges writes to shared volumes and clones without a flush",
+        _COMMANDS,
+        (("node | without_fua |", "node |"),),
+        ("tests/transports/test_durability.py::test_acknowledged_write_is_durable",),
+        lab=True,
     ),
     mutant(
         "flush-nbd-flags",

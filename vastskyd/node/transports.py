@@ -101,7 +101,7 @@ class HostTarget:
     async def exports(self) -> tuple[Export, ...]:
         return tuple([export for each in self._all.values() for export in await each.exports()])
 
-    async def add(self, export: Export, device: str) -> None:
+    async def add(self, export: Export, device: str, *, unaligned: bool = False) -> None:
         for transport, each in self._all.items():
             if transport is not export.transport and export.extent in {
                 other.extent for other in await each.exports()
@@ -110,7 +110,7 @@ class HostTarget:
                     f"extent {export.extent} is still served by {transport}",
                     hint="remove that export first",
                 )
-        await self._all[export.transport].add(export, device)
+        await self._all[export.transport].add(export, device, unaligned=unaligned)
 
     async def remove(self, head: NodeId, extent: ExtentId) -> None:
         for each in self._all.values():

@@ -105,9 +105,9 @@ class ExtentTarget(Protocol):
     async def exports(self) -> tuple[Export, ...]:
         """Returns all exports."""
 
-    async def add(self, export: Export, device: str) -> None:
+    async def add(self, export: Export, device: str, *, unaligned: bool = False) -> None:
         """Serves the block device to the head. Raises ConflictError if this host serves another
-        epoch of the extent."""
+        epoch of the extent. `unaligned`: the head may write parts of the device's sectors."""
 
     async def remove(self, head: NodeId, extent: ExtentId) -> None:
         """Removes the export and closes its connections. When it returns, no more I/O reaches the

@@ -29,6 +29,7 @@ from vastskyd.model.protocol.host_inventory import (
 )
 from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus, StorageReportedState
+from vastskyd.model.units import SECTOR_BYTES
 from vastskyd.ports.devicemapper import DmDevice, LinearTarget
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Clock, Kernel
@@ -409,7 +410,12 @@ class StorageRole:
                 continue
             export = wanted_export(spec, spec.head)
             with self._retried(f"export of {spec.id} to {spec.head}"):
-                await self._exports.add(export, device)
+                await self._exports.add(export, device, unaligned=self._is_unaligned(spec))
+
+    def _is_unaligned(self, spec: ExtentSpec) -> bool:
+        """Returns whether the volume has smaller sectors than the disk, as 0.2.0 allowed."""
+        disk, volume_bytes = self._enrolled.get(spec.disk), spec.recovery.sector_bytes
+        return disk is not None and disk.block.sector_bytes > (volume_bytes or SECTOR_BYTES)
 
     def _is_fenced(self, spec: ExtentSpec) -> bool:
         """Returns whether the extent is ready, and its disk has recorded its epoch."""

@@ -59,7 +59,7 @@ class KernelTarget:
         what = f"list the {self._setup.MODULES.what}"
         return await self._calls.call(self._setup.exports, CALL_TIMEOUT_S, what, exclusive_key=what)
 
-    async def add(self, export: Export, device: str) -> None:
+    async def add(self, export: Export, device: str, *, unaligned: bool = False) -> None:
         """Serves the device to the head. Raises ConflictError if another epoch is served."""
         async with self._adding:
             await load(self._setup.MODULES, self._run)

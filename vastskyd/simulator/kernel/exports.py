@@ -85,7 +85,7 @@ class FakeExports:
             await self._kernel.latency()
             self._host.kill_export_server(head, asked=True)
 
-    async def add(self, export: Export, device: str) -> None:
+    async def add(self, export: Export, device: str, *, unaligned: bool = False) -> None:
         async with self._door.step("exports.add"):
             await self._kernel.latency()
             for running in (

@@ -15,8 +15,8 @@ from vastskyd.transports.nbd.qmp_commands import Command, major_version
 
 # Further disks share these threads.
 SERVER_MAX = 8
-# Each thread reserves 1,024 of the host's 65,536 AIO requests (MAX_EVENTS in block/linux-aio.c,
-# fs.aio-max-nr). Half are left to other programs.
+# Each thread reserves 1,024 of the host's AIO requests (MAX_EVENTS in block/linux-aio.c).
+# vastsky-export@.service raises fs.aio-max-nr to leave enough for all of them.
 HOST_MAX = 32
 
 # QEMU 7.2 closes a connection in the export's thread, and then aborts (nbd/server.c, nbd_trip;

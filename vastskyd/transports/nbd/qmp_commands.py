@@ -25,9 +25,6 @@ _AUTHZ_ID = "vastsky-authz"
 # Linux AIO, not io_uring: some distributions and administrators switch io_uring off
 # (kernel.io_uring_disabled), and with cache.direct both keep the queue full.
 AIO = "native"
-# For devices on a volume, such as a clone's source. Submitting a write to md blocks while a leg
-# queues I/O, and with Linux AIO that would stall all exports of the server.
-BLOCKING_AIO = "threads"
 
 # QEMU's own default is 100 in newer versions. A head has a connection per extent and network.
 _CONNECTIONS_MAX = 8192
@@ -119,7 +116,7 @@ def export_id(export: Export) -> str:
     return text
 
 
-def add_node(export: Export, device: str, aio: str = AIO) -> Command:
+def add_node(export: Export, device: str) -> Command:
     """Returns the command that opens the device.
 
     It ignores discards: some disks return arbitrary data for discarded blocks, so the legs of a
@@ -134,10 +131,33 @@ def add_node(export: Export, device: str, aio: str = AIO) -> Command:
         "file": {
             "driver": "host_device",
             "filename": device,
-            "aio": aio,
+            "aio": AIO,
             "cache": {"direct": True, "no-flush": False},
         },
     }
+
+
+def add_threaded_node(export: Export, device: str) -> Command:
+    """Returns the command that opens the device for QEMU's thread pool instead of Linux AIO.
+
+    Devices on a volume need that: submitting a write to md blocks while a leg queues I/O, which
+    would stall the whole server. QEMU also uses the pool for writes to parts of a sector.
+
+    In the pool, QEMU 10.0 skips the flush of a FUA write if no other write has completed since the
+    last flush (block/file-posix.c, raw_co_prw). Above a driver without FUA, the generic layer
+    flushes instead, and does so correctly (block/io.c, bdrv_driver_pwritev). blklogwrites is such a
+    driver, and passes all other requests on. Its log is discarded.
+    """
+    name, node = add_node(export, device)
+    without_fua = {"driver": "blklogwrites", "log": {"driver": "null-co"}}
+    return name, node | without_fua | {"file": node["file"] | {"aio": "threads"}}
+
+
+def device_of(filename: str) -> str:
+    """Decodes a node's file name. For a threaded node, QEMU reports its options instead."""
+    if not filename.startswith("json:"):
+        return filename
+    return str(msgspec.json.decode(filename.removeprefix("json:"))["file"].get("filename"))
 
 
 def add_volume_node(export: Export, device: str) -> Command:
@@ -146,7 +166,7 @@ def add_volume_node(export: Export, device: str) -> Command:
     It passes discards on, which only a thin device accepts. Image locking would keep the servers of
     other users from opening the device.
     """
-    name, node = add_node(export, device, BLOCKING_AIO)
+    name, node = add_threaded_node(export, device)
     return name, node | {"discard": "unmap", "file": node["file"] | {"locking": "off"}}
 
 

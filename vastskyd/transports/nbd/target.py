@@ -193,7 +193,7 @@ class QemuExports:
 
     # --- exports --------------------------------------------------------------------------
 
-    async def add(self, export: Export, device: str) -> None:
+    async def add(self, export: Export, device: str, *, unaligned: bool = False) -> None:
         """Serves the device to the head. Raises DeviceError if the head has no server, and
         BusyError while another of the server's disks hangs."""
         async with self._adding:
@@ -206,12 +206,14 @@ class QemuExports:
                         f"extent {export.extent} is served to {other.head} at epoch {other.epoch}",
                         hint="remove that export first",
                     )
+            threaded = unaligned or _is_clone_source(device)
+            add_node = qmp_commands.add_threaded_node if threaded else qmp_commands.add_node
             try:
                 await self._ensure_thread(export.head, device)
                 async with self._server(export.head) as qmp:
                     await _require_no_hung_disk(qmp, export)
                     await _delete_node(qmp, export.extent)  # left by an interrupted add
-                    await open_device(qmp, qmp_commands.add_node(export, device, _aio(device)))
+                    await open_device(qmp, add_node(export, device))
                     await _add_export(qmp, export, device)
             except NotFoundError as error:
                 raise DeviceError(f"no export server runs for {export.head}") from error
@@ -337,7 +339,7 @@ async def _device_of(qmp: Qmp, extent: ExtentId) -> str:
     node = qmp_commands.node_name(extent)
     for item in await qmp.execute("query-named-block-nodes", QMP_TIMEOUT_S, flat=True):
         if isinstance(item, dict) and item.get("node-name") == node:
-            return str(item.get("file"))
+            return qmp_commands.device_of(str(item.get("file")))
     return ""
 
 
@@ -404,9 +406,9 @@ async def _delete_node(qmp: Qmp, extent: ExtentId) -> None:
             raise
 
 
-def _aio(device: str) -> str:
+def _is_clone_source(device: str) -> bool:
     uuid = sysfs.attribute(sysfs.BLOCK / Path(device).name / "dm" / "uuid") or ""
-    return qmp_commands.BLOCKING_AIO if CloneExtentName.parse(uuid) else qmp_commands.AIO
+    return CloneExtentName.parse(uuid) is not None
 
 
 def _same_listener(running: ExportServer, wanted: ExportServer) -> bool:
