@@ -6,6 +6,7 @@ import re
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator
 from contextlib import closing
+from functools import cache
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -16,7 +17,7 @@ import pytest
 from tests.fakes.etcd import one_member
 from tests.model.test_disk_metadata_codec import parity_slot
 from tests.peers.test_levels import name_in
-from tests.samples import SAMPLES, require_history, sample
+from tests.samples import SAMPLES, lost, require_history, sample, since
 from tools.releases.history import RELEASES, run_python
 from tools.releases.samples import cluster, devices, interfaces, streams
 from tools.releases.samples.protocol import kinds
@@ -29,6 +30,7 @@ from vastskyd.kernel.devicemapper import mirrors
 from vastskyd.manager.commands.dispatch import _digest
 from vastskyd.manager.state.cluster_state import ClusterState, load
 from vastskyd.model.api.requests import AttachVolume, CreateVolume
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.ondisk.disk_metadata_codec import decode, encode
@@ -47,9 +49,10 @@ from vastskyd.store.sqlite import SqliteStore
 from vastskyd.stream.format import StreamReader, StreamWriter
 
 SHIPPED = ET.parse(Path(__file__).parents[1] / "packaging/org.vastsky.Vastsky1.xml").getroot()
-DISKS = 4
 SLOT_HEADER_BYTES = 56
-# The names of modules and records in release 0.2.0.
+# The kinds of records that release 0.2.0 lacks, with the level that introduced each.
+ADDED_KINDS = {"authority": 1, "backup_targets": 2, "backup_tasks": 2}
+# The names of modules and records in release 0.2.0, by those in 0.3.0.
 FORMER_IMPORTS = {
     "model.disk_metadata_codec": "ondisk.codec",
     "model.requests": "core.api",
@@ -62,7 +65,7 @@ FORMER_IMPORTS = {
 }
 
 all_releases = pytest.mark.parametrize("version", RELEASES)
-since_0_3 = pytest.mark.parametrize("version", [each for each in RELEASES if each != "0.2.0"])
+since_0_3 = since(1)
 
 
 @pytest.fixture
@@ -71,18 +74,6 @@ def state(version: str, tmp_path: Path) -> Path:
     directory.mkdir()
     unpack_directory(sample(version, "state"), directory)
     return directory
-
-
-def lost(old: Any, new: Any, where: str = "") -> Iterator[str]:
-    """Where the new value lacks or changes what the old one says."""
-    if isinstance(old, dict) and isinstance(new, dict):
-        for key, value in old.items():
-            yield from lost(value, new[key], f"{where}.{key}") if key in new else [f"{where}.{key}"]
-    elif isinstance(old, list) and isinstance(new, list | tuple) and len(old) == len(new):
-        for number, (before, after) in enumerate(zip(old, new, strict=True)):
-            yield from lost(before, after, f"{where}[{number}]")
-    elif old != new:
-        yield f"{where}: {old!r} is now {new!r}"
 
 
 def whole(value: Any) -> Any:
@@ -109,8 +100,7 @@ def test_the_managers_database(version: str, state: Path) -> None:
     raw = database(state / "manager.db")
     records = load(raw)
     tables = {name: getattr(records, name) for name in ClusterState.__dataclass_fields__}
-    later = {"backup_targets", "backup_tasks"}  # kinds that the release did not have
-    later |= {"authority"} if version == "0.2.0" else set()
+    later = {kind for kind, level in ADDED_KINDS.items() if level > RELEASES[version].level}
     assert set(raw) == set(tables) - later, "the sample has a record of every kind"
     for kind, entries in raw.items():
         by_key = {str(key): record for key, record in tables[kind].items()}
@@ -134,16 +124,37 @@ def test_features_survive_in_records_and_disk_metadata(state: Path) -> None:
     assert records.the_cluster().managers == ("n1", "n2", "n3")
     slots = [path.read_bytes() for path in (state / "disks").iterdir()]
     extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
-    assert {extent.layout for extent in extents} == {"raid1", "mirror", "linear"}
-    assert {extent.volume_name for extent in extents if extent.pool} == {"data", "thin"}
+    assert {extent.layout for extent in extents} >= {"raid1", "mirror", "linear"}
+    assert {extent.volume_name for extent in extents if extent.pool} >= {"data", "thin"}
     assert any(extent.pool.clones and extent.pool.snapshots for extent in extents if extent.pool)
 
 
+@since(2)
+def test_level_2_features_survive_in_records_and_disk_metadata(state: Path) -> None:
+    records = load(database(state / "manager.db"))
+    volume = records.volume
+    assert volume("raid5").journals
+    assert volume("encrypted").key_id == records.the_cluster().key_id != ""
+    assert volume("encrypted").backups[0].schedule.keep.daily == 7
+    assert volume("restored").restoring
+    assert {use.node for use in volume("shared").uses} == {"n2", "n3"}
+    assert volume("mounted").serving.units == ("db.service",)
+    assert [user.name for user in volume("docs").serving.share.users] == ["alice"]
+    assert [each.id for each in volume("media-index").store.sets] == [1, 2]
+    slots = [path.read_bytes() for path in (state / "disks").iterdir()]
+    extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
+    assert {e.parity.parity_legs for e in extents if e.parity} == {1, 2}
+    assert {e.volume_name for e in extents if is_journal(e.segment)} == {"raid5", "raid6"}
+    assert "encrypted" in {e.volume_name for e in extents if e.key_id}
+    assert any(e.pool.unzeroed for e in extents if e.pool)
+    assert any(e.settings.store for e in extents if e.settings)
+
+
 @all_releases
-def test_disks(state: Path) -> None:
+def test_disks(version: str, state: Path) -> None:
     extents = 0
     serials = sorted({path.stem for path in (state / "disks").iterdir()})
-    assert len(serials) == DISKS
+    assert len(serials) == (4 if RELEASES[version].level < 2 else 6)
     for serial in serials:
         slots = tuple((state / "disks" / f"{serial}.{n}").read_bytes() for n in range(2))
         found = choose(slots)
@@ -226,7 +237,7 @@ def test_volume_streams(version: str) -> None:
 def test_cluster_backup(version: str, state: Path, tmp_path: Path) -> None:
     parsed = backup.parse(io.BytesIO(unpack(sample(version, "backup"))))
     assert parsed.identity == identity_file.load(state)
-    assert parsed.view("").volumes == 5
+    assert parsed.view("").volumes == len(database(state / "manager.db")["volumes"])
     restored = tmp_path / "restored"
     restored.mkdir()
     backup.restore(parsed, restored)
@@ -312,17 +323,20 @@ def _arguments(member: ET.Element) -> list[tuple[str | None, str | None]]:
 def released_program(version: str, program: str, content: bytes) -> Any:
     """Runs a program with the modules of a release, and returns the JSON that it prints."""
     require_history(version)
+    if RELEASES[version].level < 2:
+        program = re.sub(r"\bmodel\.(api|ondisk|protocol|state)\.", "model.", program)
+        program = program.replace("stream.format", "cli.volume_stream")
     if version == "0.2.0":
         for current, former in FORMER_IMPORTS.items():
             program = program.replace(current, former)
     return json.loads(run_python(version, "-c", program, stdin=content))
 
 
-@all_releases
+@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"])
 def test_the_release_leaves_a_disk_with_parity_alone(version: str) -> None:
     program = """if True:
         import json, sys
-        from vastskyd.model.disk_metadata_codec import decode
+        from vastskyd.model.ondisk.disk_metadata_codec import decode
         try:
             decode(sys.stdin.buffer.read())
         except Exception as error:
@@ -336,7 +350,7 @@ def test_the_release_reads_todays_disks(version: str, state: Path) -> None:
     description, generation = max(disks, key=lambda each: len(each[0].extents))
     program = """if True:
         import json, sys, msgspec
-        from vastskyd.model.disk_metadata_codec import decode
+        from vastskyd.model.ondisk.disk_metadata_codec import decode
         print(json.dumps(msgspec.to_builtins(decode(sys.stdin.buffer.read()))))"""
     read = released_program(version, program, encode(description, generation + 1))
     assert list(lost(read, [whole(description), generation + 1])) == []
@@ -347,7 +361,7 @@ def test_a_request_is_the_same_after_an_upgrade(version: str) -> None:
     """The manager remembers the digest of a request beside its idempotency key."""
     program = """if True:
         import json
-        from vastskyd.model.requests import AttachVolume, CreateVolume
+        from vastskyd.model.api.requests import AttachVolume, CreateVolume
         from vastskyd.manager.commands.dispatch import _digest
         asked = CreateVolume(name="v", size_bytes=8), AttachVolume(volume="v", head="n1")
         print(json.dumps([_digest(request) for request in asked]))"""
@@ -359,7 +373,7 @@ def test_a_request_is_the_same_after_an_upgrade(version: str) -> None:
 def test_release_reads_a_stream_with_a_sector_size(version: str) -> None:
     program = """if True:
         import json, sys
-        from vastskyd.cli.volume_stream import StreamReader
+        from vastskyd.stream.format import StreamReader
         reader = StreamReader(sys.stdin.buffer)
         print(json.dumps([reader.copy.snapshot, len(list(reader.parts()))]))"""
     stream = io.BytesIO()
@@ -375,8 +389,8 @@ def test_defaults_never_change(version: str) -> None:
     """Members that have their defaults are not sent: all releases must mean the same by that."""
     program = """if True:
         import json, msgspec
-        import vastskyd.model.host_inventory, vastskyd.peers.messages
-        import vastskyd.manager.commands.dispatch, vastskyd.model.disk_metadata_codec
+        import vastskyd.model.protocol.host_inventory, vastskyd.peers.messages
+        import vastskyd.manager.commands.dispatch, vastskyd.model.ondisk.disk_metadata_codec
         from vastskyd.model.record import Record
         def of(kind):
             yield kind.__name__, {
@@ -405,7 +419,7 @@ def test_the_release_reads_todays_desired_state(version: str) -> None:
     sent = msgspec.msgpack.encode(adapt_request(request, RELEASES[version].level))
     program = """if True:
         import json, sys, msgspec
-        from vastskyd.model.peer_requests import ApplyDesiredState
+        from vastskyd.model.protocol.peer_requests import ApplyDesiredState
         read = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=ApplyDesiredState)
         print(json.dumps(msgspec.to_builtins(read)["document"]))"""
     read = released_program(version, program, sent)
@@ -414,13 +428,19 @@ def test_the_release_reads_todays_desired_state(version: str) -> None:
     assert [seen["enrol"], seen["unasked"], seen.get("wipe", False)] == [True, True, False]
 
 
-@pytest.fixture(scope="module")
-def captured() -> cluster.Capture:
-    """The sample cluster, run by current code. It uses no feature newer than release 0.3.0, and
-    creates its pools as it would beside a host of that release."""
+@cache
+def capture(level: int) -> cluster.Capture:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("vastskyd.manager.state.pools.supports_unzeroed", lambda *_: False)
-        return cluster.capture()
+        if level < 2:
+            patch.setattr("vastskyd.manager.state.pools.supports_unzeroed", lambda *_: False)
+        return cluster.capture(level)
+
+
+@pytest.fixture
+def captured(version: str) -> cluster.Capture:
+    """The sample cluster, run by current code. It uses no feature newer than the release, and
+    creates its pools as it would beside a host of that release."""
+    return capture(RELEASES[version].level)
 
 
 @since_0_3
@@ -443,7 +463,7 @@ def test_a_manager_of_the_release_reads_todays_records(
         kind: {key: msgspec.msgpack.decode(content) for key, content in entries.items()}
         for kind, entries in database(state / "manager.db").items()
     }
-    for job in written["jobs"].values():
+    for job in written["jobs"].values() if version == "0.3.0" else ():
         assert not job.pop("node")  # it is set only for shared volumes, which need newer managers
     read = released_program(version, program, cluster_backup(state))
     # A manager that lacks a disk's class takes it from the disk's metadata again.
@@ -461,7 +481,7 @@ def test_the_release_reads_todays_messages(version: str, captured: cluster.Captu
         sent[method] = adapt_request(request, level), adapt(answer, level)
     program = """if True:
         import json, sys, msgspec
-        from vastskyd.model.peer_requests import ANSWERS, BY_METHOD
+        from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD
         sent = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=dict[str, msgspec.Raw])
         for method, pair in sent.items():
             kind = BY_METHOD[method]

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from tests.dbus.fake_cluster import VOLUMES, WITH_PARITY
-from tests.samples import sample
+from tests.samples import sample, since
 from tools.releases.history import RELEASES
 from tools.releases.samples.protocol import kinds
 from vastskyd.model.api.requests import CreateVolume, ExplainPlacement, ScrubVolume, SetLayout
@@ -18,7 +18,7 @@ from vastskyd.model.cluster.records import Encryption, Layout
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord, ExtentRecordState
-from vastskyd.model.protocol.levels import LEVEL, OLDEST, adapt, adapt_request
+from vastskyd.model.protocol.levels import ADDED_LAYOUTS, LEVEL, OLDEST, adapt, adapt_request
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState, DiskDescribed
 from vastskyd.model.record import Record
 from vastskyd.model.state.crypt_state import CryptSpec
@@ -206,6 +206,14 @@ def test_level_1_peers_keep_the_features_of_their_release() -> None:
         assert adapt(JobKind[kind], 1) is JobKind[kind]
 
 
+@since(1)
+def test_peer_gets_exactly_the_job_kinds_and_layouts_of_its_release(version: str) -> None:
+    level, released = RELEASES[version].level, sample(version, "offered")["enumerations"]
+    assert {adapt(kind, level) for kind in JobKind} == set(released["JobKind"])
+    known = {layout for layout in Layout if ADDED_LAYOUTS.get(layout, OLDEST) <= level}
+    assert known == set(released["Layout"])
+
+
 def test_desired_state_stays_sparse_for_level_1_peers() -> None:
     """With all defaults written out, a large one would exceed the frame limit during an upgrade."""
     request = ApplyDesiredState(desired=NodeDesiredState(revision=7))
@@ -224,7 +232,7 @@ def test_later_options_are_not_sent_to_level_1_peers() -> None:
         adapt_request(Request(force=True), 1)
 
 
-@pytest.mark.parametrize("level", [OLDEST, 1, LEVEL])
+@pytest.mark.parametrize("level", range(OLDEST, LEVEL + 1))
 def test_older_head_does_not_expose_an_encrypted_volume(level: int) -> None:
     plain = VolumeSpec(
         id=VolumeId("v"), name="v", size_bytes=1, copies=1, layout=Layout.LINEAR, epoch=1,
@@ -234,7 +242,7 @@ def test_older_head_does_not_expose_an_encrypted_volume(level: int) -> None:
     desired = NodeDesiredState(revision=1, head=HeadDesiredState(volumes=(plain, encrypted)))
     sent = msgspec.to_builtins(adapt_request(ApplyDesiredState(desired=desired), level))
     volumes = msgspec.convert(sent, ApplyDesiredState).desired.head.volumes
-    assert [each.exposed for each in volumes] == [True, level == LEVEL]
+    assert [each.exposed for each in volumes] == [True, level >= 2]
 
 
 @pytest.mark.parametrize("level", [OLDEST, 1])

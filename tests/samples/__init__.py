@@ -1,6 +1,7 @@
 """Loads the samples of earlier releases: see README.md."""
 
 import json
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,24 @@ SAMPLES = Path(__file__).parent
 
 def sample(version: str, name: str) -> Any:
     return json.loads((SAMPLES / version / f"{name}.json").read_text())
+
+
+def since(level: int) -> pytest.MarkDecorator:
+    """Runs a test for each `version` with at least this protocol level."""
+    versions = [version for version, each in history.RELEASES.items() if each.level >= level]
+    return pytest.mark.parametrize("version", versions)
+
+
+def lost(old: Any, new: Any, where: str = "") -> Iterator[str]:
+    """Where the new value lacks or changes what the old one says."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key, value in old.items():
+            yield from lost(value, new[key], f"{where}.{key}") if key in new else [f"{where}.{key}"]
+    elif isinstance(old, list) and isinstance(new, list | tuple) and len(old) == len(new):
+        for number, (before, after) in enumerate(zip(old, new, strict=True)):
+            yield from lost(before, after, f"{where}[{number}]")
+    elif old != new:
+        yield f"{where}: {old!r} is now {new!r}"
 
 
 def require_history(version: str) -> None:

@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.samples import SAMPLES, require_history
+from tests.objects.postgres import find_programs
+from tests.requirements import CAP_SYS_ADMIN, require_capability
+from tests.samples import SAMPLES, require_history, since
 from tools.releases import history
 from tools.releases.__main__ import main
 
@@ -28,13 +30,17 @@ def test_a_release_imports_no_current_module(version: str) -> None:
 
 
 @pytest.mark.long
+@since(1)
 def test_generated_samples_match_the_stored_ones(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The other samples contain keys and times that differ in each run."""
-    require_history("0.3.0")
-    output, stored = tmp_path / "samples", SAMPLES / "0.3.0"
-    monkeypatch.setattr(sys, "argv", ["releases", "samples", "0.3.0", "--output", str(output)])
+    require_history(version)
+    if history.RELEASES[version].level > 1:
+        find_programs()
+        require_capability(CAP_SYS_ADMIN, "mount FUSE file systems")
+    output, stored = tmp_path / "samples", SAMPLES / version
+    monkeypatch.setattr(sys, "argv", ["releases", "samples", version, "--output", str(output)])
     main()
     assert {each.name for each in output.iterdir()} == {each.name for each in stored.iterdir()}
     for name in ("offered.json", "records.json", "dbus.xml"):

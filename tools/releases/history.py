@@ -21,6 +21,7 @@ class Release(NamedTuple):
 RELEASES = {
     "0.2.0": Release("36b420aa5fd4c3d72cfc974974d5097a934dc190", level=0),
     "0.3.0": Release("67540157a90dde7076ac10fdf704ec5c2459c0e8", level=1),
+    "0.4.0": Release("e11bdc2e8f3054c147c36d8aedb344836657a9f6", level=2),
 }
 
 

@@ -4,12 +4,14 @@ import sys
 import tempfile
 from pathlib import Path
 
+from vastskyd.model.protocol.levels import LEVEL
+
 from . import cluster, devices, interfaces, protocol, state, streams
 from .text import pack, pack_directory, to_json
 
 
 def main(output: Path, scratch: Path) -> None:
-    captured = cluster.capture()
+    captured = cluster.capture(LEVEL)
     directory = scratch / "state"
     state.write_directory(captured, directory)
     samples = {
@@ -22,6 +24,12 @@ def main(output: Path, scratch: Path) -> None:
         "streams": {name: pack(content) for name, content in streams.export().items()},
         "offered": interfaces.offered(),
     }
+    if LEVEL > 1:
+        from . import backup_target, object_store, volume_formats  # noqa: PLC0415 - not in 0.3.0
+
+        samples["volumes"] = volume_formats.export(captured.desired, scratch / "keys")
+        samples["objects"] = object_store.export(scratch)
+        samples["target"] = backup_target.export(scratch / "target")
     output.mkdir(parents=True)
     for name, sample in samples.items():
         (output / f"{name}.json").write_text(to_json(sample) + "\n")

@@ -1,6 +1,8 @@
 """Runs a simulated cluster that uses each stored feature, and captures its state and messages."""
 
 from dataclasses import dataclass, field
+from importlib import import_module
+from types import ModuleType
 from typing import Any
 from unittest.mock import patch
 
@@ -59,7 +61,8 @@ class Capture:
     desired: bytes = b""
 
 
-def capture() -> Capture:
+def capture(level: int) -> Capture:
+    """Uses the features of the protocol levels up to `level`."""
     found = Capture()
     call = peers.SimPeers.call
 
@@ -72,8 +75,10 @@ def capture() -> Capture:
         return answer
 
     async def run() -> None:
-        cluster = SimCluster(1, SHAPE, disk_bytes=512 * MIB)
-        await _populate(cluster)
+        later = [import_module(f".level_{each}", __package__) for each in range(2, level + 1)]
+        options = later[-1].CLUSTER if later else {"shape": SHAPE, "disk_bytes": 512 * MIB}
+        cluster = SimCluster(1, **options)
+        await _populate(cluster, later)
         hosts = cluster.world.hosts.values()
         found.records = cluster.records.load()
         found.slots = {disk.serial: tuple(disk.slots) for host in hosts for disk in host.media}
@@ -84,16 +89,18 @@ def capture() -> Capture:
     return found
 
 
-async def _populate(cluster: SimCluster) -> None:
+async def _populate(cluster: SimCluster, later: list[ModuleType]) -> None:
     await cluster.enrol_all()
     disks = (await cluster.ask(requests.ListDisks())).disks
-    await _execute(cluster, requests.RetireDisk(disk=next(d.id for d in disks if d.node == "n3")))
+    await execute(cluster, requests.RetireDisk(disk=next(d.id for d in disks if d.node == "n3")))
     for volume in VOLUMES:
-        await _execute(cluster, volume)
-        await _execute(cluster, requests.AttachVolume(volume=volume.name, head=HEAD))
+        await execute(cluster, volume)
+        await execute(cluster, requests.AttachVolume(volume=volume.name, head=HEAD))
         assert await cluster.checker.write(HEAD, volume.name, 1)
+    for level in later:
+        await level.populate(cluster)
     for request in (*CHANGES, *(query() for query in QUERIES)):
-        await _execute(cluster, request)
+        await execute(cluster, request)
     # A clone differs from other volumes only until it has been copied.
     await cluster.ask(requests.CloneVolume(volume="data", name="clone", snapshot="monday"), "n4")
     await cluster.until("the disks record the clone", 60, lambda: _clone_is_on_disks(cluster))
@@ -107,7 +114,7 @@ def _clone_is_on_disks(cluster: SimCluster) -> bool:
     return has_source and any(each.volume_name == "clone" for each in extents)
 
 
-async def _execute(cluster: SimCluster, request: Record) -> None:
+async def execute(cluster: SimCluster, request: Record) -> None:
     answer = await cluster.ask(request, "n4")  # not a manager, so it forwards the request
     if isinstance(answer, requests.JobStarted):
         job = await cluster.job(answer.job)

@@ -60,16 +60,17 @@ def _pool(volume: VolumeSpec, mapped_bytes: int) -> dict[str, Any]:
     )
     data_bytes = sum(each.length_bytes for each in table.space)
     initial = getattr(pool_tables, "initial_metadata", None) or pool_tables.first_map  # in 0.3.0
+    block = [table.block_bytes] if hasattr(table, "block_bytes") else []  # fixed in 0.3.0
     return {
         "metadata": _lines(tables.linear(metadata)),
         "data": _lines(pool_tables.space(data)),
-        "pool": _lines(pool_tables.pool("metadata", "data", data_bytes)),
+        "pool": _lines(pool_tables.pool("metadata", "data", data_bytes, *block)),
         "volume": _lines(pool_tables.thin("pool", volume.pool.device, volume.size_bytes)),
         "snapshots": {
             each.name: _lines(pool_tables.thin("pool", each.device, each.size_bytes))
             for each in volume.pool.snapshots
         },
-        "initial_xml": initial(mapped_bytes, data_bytes),
+        "initial_xml": initial(mapped_bytes, data_bytes, *block),
     }
 
 

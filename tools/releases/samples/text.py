@@ -28,7 +28,7 @@ def pack_directory(directory: Path) -> dict[str, dict[str, str]]:
 def unpack_directory(files: dict[str, dict[str, str]], directory: Path) -> None:
     for name, file in files.items():
         path = directory / name
-        path.parent.mkdir(mode=0o700, exist_ok=True)
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         if "link" in file:
             path.symlink_to(file["link"])
         else:

@@ -1,0 +1,33 @@
+"""A store that an earlier release wrote gives the same answers, and accepts changes."""
+
+from tests.objects.s3.gateway import Gateway
+from tests.samples import lost, sample, since
+from tools.releases.samples import object_store
+from tools.releases.samples.text import unpack, unpack_directory
+from vastskyd.objects.program.directory import read_credentials
+
+
+@since(2)
+def test_store_of_the_release(version, index_url, tmp_path, request):
+    released = sample(version, "objects")["postgres" if index_url else "sqlite"]
+    if index_url:
+        request.getfixturevalue("postgres").sql(unpack(released["dump"]).decode(), index_url)
+    gateway = Gateway(tmp_path, index_url=index_url)
+    unpack_directory(released["files"], gateway.directory)
+    (key,) = read_credentials(gateway.directory).values()
+    with gateway:
+        s3 = gateway.client(key)
+        assert list(lost(released["answers"], object_store.read(s3))) == []
+
+        name = {"Bucket": "plain", "Key": "open"}
+        (found,) = s3.list_multipart_uploads(Bucket="plain")["Uploads"]
+        upload = name | {"UploadId": found["UploadId"]}
+        listed = s3.list_parts(**upload)["Parts"]
+        parts = [{"PartNumber": each["PartNumber"], "ETag": each["ETag"]} for each in listed]
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        assert s3.get_object(**name)["Body"].read() == object_store.PART + object_store.TWO_BLOCKS
+
+        (marker,) = s3.list_object_versions(Bucket="versioned")["DeleteMarkers"]
+        name = {"Bucket": "versioned", "Key": marker["Key"]}
+        s3.delete_object(**name, VersionId=marker["VersionId"])
+        assert s3.get_object(**name)["Body"].read() == object_store.TWO_BLOCKS

@@ -1,0 +1,31 @@
+"""Writes a full and an incremental backup to a directory with the real restic."""
+
+import os
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import msgspec
+
+from tests.backups.volume import BLOCK_BYTES, Volume, cheapen_key, digest, restic
+from tools import backup_programs
+
+from .text import pack_directory
+
+
+def export(scratch: Path) -> dict[str, Any]:
+    scratch.mkdir()
+    with patch.dict(os.environ, backup_programs.environment(scratch)):
+        restic(scratch / "empty", "init")
+        cheapen_key(scratch / "empty")
+        volume = Volume(scratch).with_repositories(scratch / "empty")
+        for name, blocks in (("data", (0, 1, 40, 71)), ("renamed", (20, 41))):
+            volume.name = name
+            volume.blocks |= {block: bytes([block + 1]) * BLOCK_BYTES for block in blocks}
+            volume.back_up(scheduled=name == "renamed")
+        backups = volume.target.backups(volume.id)
+    return {
+        "files": pack_directory(volume.folder),
+        "backups": msgspec.to_builtins(backups),
+        "sha256": {each.name: digest(volume.image(each.content)) for each in backups},
+    }
