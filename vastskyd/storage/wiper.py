@@ -229,12 +229,17 @@ def _length_to_wipe(spec: ExtentSpec, record: ExtentRecord) -> int:
     """Returns how many bytes from the extent's start have to be wiped.
 
     For a copy that will be rebuilt from the others, only the layout's metadata area: the rest is
-    overwritten before it is read, and wiping it would double the rebuild time.
+    overwritten before it is read, and wiping it would double the rebuild time. The new legs of a
+    layout change with parity are wiped whole, because md takes their parity to be valid.
     """
     if record.state is ExtentRecordState.WIPING:
         return record.length_bytes
     if not spec.wipe_first:
         return 0
-    if spec.recovery.initialised and spec.recovery.leg_state is LegState.REBUILDING:
+    recovery = spec.recovery
+    has_parity = recovery.volume_layout is not None
+    if has_parity and all(leg.extent != spec.id for leg in recovery.legs):
+        return record.length_bytes
+    if recovery.initialised and recovery.leg_state is LegState.REBUILDING:
         return min(MD_DATA_OFFSET_BYTES, record.length_bytes)
     return record.length_bytes
