@@ -1,6 +1,7 @@
 """Tests a connection that ends while the storage host's disk still holds one of its writes."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -9,13 +10,14 @@ from tests.contract.test_nbd import until_dead
 from tests.contract.world import World
 from tests.transports.holding_disk import SIZE_BYTES, HoldingDisk
 from tests.transports.test_end_paths import over_socket
+from vastskyd.kernel import direct_io
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.errors import BusyError, NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, Export, ExportServer
-from vastskyd.transports.nbd import qmp_commands
+from vastskyd.transports.nbd import initiator, qmp_commands, queue_limits
 
 HEAD = NodeId("head1")
 EXPORT = Export(HEAD, ExtentId("1" * 16), 3, "1" * 16 + "-" + "a" * 32)
@@ -106,4 +108,28 @@ async def test_requests_of_a_dead_connection_end_when_it_is_disconnected(world: 
         await asyncio.wait_for(asyncio.gather(swap, write), 20)
         await exporting.exports.remove(HEAD, EXPORT.extent)
         await world.kernel.dm.remove(LEG.dm_name())
+        disk.close()
+
+
+@pytest.mark.usefixtures("nodes_over_sockets")
+@pytest.mark.parametrize("is_bounded", [True, False])
+async def test_connection_outlasts_held_writes_only_with_a_short_queue(
+    world, monkeypatch, is_bounded
+):
+    if not is_bounded:
+        monkeypatch.setattr(queue_limits, "HELD_REQUESTS_MAX", queue_limits.REQUESTS)
+    async with qemu_world() as exporting:
+        disk = HoldingDisk(exporting.systemd.run_directory / "disk", holds=32)
+        server = exporting.server(HEAD)
+        await exporting.exports.ensure_server(server)
+        await exporting.exports.add(EXPORT, str(disk.path))
+        device, data = await connect(world, server, 1, timeout_s=0), b"x" * (512 << 10)
+        with ThreadPoolExecutor(32) as threads:
+            writes = [threads.submit(direct_io.write, device, 0, data) for _ in range(32)]
+            waiting = [asyncio.wrap_future(each) for each in writes]
+            await asyncio.wait(waiting, timeout=8 * initiator.TCP_USER_TIMEOUT_MS / 1000)
+            disk.go_on()
+            errors = await asyncio.gather(*waiting, return_exceptions=True)
+        assert any(errors) != is_bounded
+        await world.kernel.initiator.disconnect(device)
         disk.close()

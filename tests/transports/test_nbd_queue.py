@@ -98,3 +98,12 @@ def test_in_flight_requests_are_bounded(driver: Driver, tmp_path: Path) -> None:
     assert (requests, request_kib) == (queue_limits.REQUESTS, queue_limits.REQUEST_KIB)
     assert requests * request_kib * 1024 <= 3 * 6_000_000
     assert requests <= 3 * 11
+
+
+@pytest.mark.parametrize("timeout_s", [0, 6, 48])
+def test_server_that_holds_requests_gets_only_as_many_as_it_reads(driver, tmp_path, timeout_s):
+    """Further writes would close its receive window, and TCP_USER_TIMEOUT the connection."""
+    driver.device(0, zeroes=0)
+    connection = netlink.Connection(7, 1 << 20, 512, 0x15, timeout_s, 1, "x")
+    netlink.connect(netlink.Family(30, {}), connection)
+    assert int((tmp_path / "nbd0/queue/nr_requests").read_text()) == 16

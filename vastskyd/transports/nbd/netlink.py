@@ -207,7 +207,7 @@ def connect(nbd: Family, connection: Connection) -> int:
         if Attribute.INDEX not in answer:
             raise DeviceError("the NBD driver did not say which device it connected")
         (connected,) = struct.unpack("=I", answer[Attribute.INDEX])
-        queue_limits.bound(connected)
+        queue_limits.bound(connected, connection.timeout_s)
         return int(connected)
     raise DeviceError("the NBD driver has no free device that could be used")
 

@@ -9,11 +9,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from vastskyd.kernel import sysfs
+from vastskyd.ports.transport import REQUEST_TIMEOUT_S
 
 # QEMU processes 16 requests per connection at a time (MAX_NBD_REQUESTS, nbd/server.c); another 16
 # are in transit. The driver's own limits are 128 requests of 1.25 MiB.
 REQUESTS = 32
 REQUEST_KIB = 512
+# For a server that may hold its requests. Writes in transit would close its receive window, and
+# TCP_USER_TIMEOUT would then end the connection long before the request timeout (tcp(7)).
+HELD_REQUESTS_MAX = 16
 
 # The server flags that the driver may use (NBD_FLAG_..., include/uapi/linux/nbd.h). vastskyd's
 # servers ignore TRIM. WRITE_ZEROES is omitted: from 6.12 on, the driver requests up to 4 GiB at
@@ -31,12 +35,13 @@ USABLE_FLAGS = (
 _NEW_MAX = 64
 
 
-def bound(index: int) -> None:
-    """Sets the limits of a newly connected device."""
+def bound(index: int, timeout_s: int) -> None:
+    """Sets the limits of a newly connected device with this request timeout, or 0 for none."""
+    requests = REQUESTS if 0 < timeout_s <= REQUEST_TIMEOUT_S else HELD_REQUESTS_MAX
     queue = sysfs.BLOCK / f"nbd{index}" / "queue"
     # The device may already be gone. Without the limits it still works if its disk is fast enough.
     with contextlib.suppress(OSError):
-        sysfs.write_attribute(queue / "nr_requests", str(REQUESTS))
+        sysfs.write_attribute(queue / "nr_requests", str(requests))
         sysfs.write_attribute(queue / "max_sectors_kb", str(REQUEST_KIB))
 
 
