@@ -53,7 +53,8 @@ AREAS = {
     ),
     "transports": Area(
         "vastskyd/transports/ connections.py vastsky-export@ volume_server.py serving.py",
-        "kernel[transports] /test_transports_ /test_serve_ /test_fio_ /test_matrix_network_",
+        "kernel[transports] /test_transports_ /test_serve_ /test_fio_ /test_matrix_network_"
+        " /test_durability",
     ),
     "shares": Area(
         "share served/ serving.py volume_serv vastsky-smb@ vastsky-tickle@ vastsky-nfs@"

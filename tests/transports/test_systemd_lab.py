@@ -175,3 +175,13 @@ async def test_extents_of_one_disk_share_a_thread_in_the_sandbox(world: SystemdW
     pid = int((await run(("systemctl", "show", "-P", "MainPID", UNIT), 10)).output)
     (thread,) = {serving_thread(pid, server.port, each.name) for each in exports}
     assert thread != pid
+
+
+async def test_server_has_aio_requests_although_the_host_had_none_left(world):
+    await run(("sh", "-c", "cat /proc/sys/fs/aio-nr >/proc/sys/fs/aio-max-nr"), 10)
+    server, served = world.server(HEAD1), export(HEAD1, EXTENT1)
+    await world.exports.ensure_server(server)
+    await world.exports.add(served, world.devices()[0])
+    assert await (await world.connect(server, served.name)).alive()
+    pid = (await run(("systemctl", "show", "-P", "MainPID", UNIT), 10)).output.strip()
+    assert "[aio]" in (await run(("cat", f"/proc/{pid}/maps"), 10)).output
