@@ -110,6 +110,11 @@ def is_rotational(device_directory: Path) -> bool:
     return attribute(whole(device_directory) / "queue" / "rotational") == "1"
 
 
+def has_integrity(device_directory: Path) -> bool:
+    """Returns whether a disk, or the disk of a partition, has an integrity profile."""
+    return attribute(whole(device_directory) / "integrity" / "format") not in (None, "none")
+
+
 def sequence(device_directory: Path) -> str:
     """Returns the disk's sequence number, which the kernel never reuses and which changes with the
     medium. Empty if the disk was removed, or if the kernel is older than 5.15."""

@@ -18,7 +18,8 @@ class BlockDevice(msgspec.Struct, frozen=True):
     disk that a partition, or a loop device's `file`, is on; it is empty for a whole disk, or if
     this is not known. `sector_bytes` is the size of a logical sector, or 0 if it is not known.
     `sequence` is the kernel's diskseq, which is never reused; kernels before 5.15 have none.
-    `rotational` is what the kernel believes; virtual disks often claim to rotate.
+    `rotational` is what the kernel believes; virtual disks often claim to rotate. `integrity`: its
+    sectors carry protection information or other metadata.
     """
 
     path: str
@@ -34,6 +35,7 @@ class BlockDevice(msgspec.Struct, frozen=True):
     sector_bytes: int = 0
     sequence: str = ""
     rotational: bool = False
+    integrity: bool = False
 
 
 class Activity(msgspec.Struct, frozen=True):

@@ -232,6 +232,7 @@ class LinuxDisks:
             sector_bytes=sysfs.sector_bytes(directory),
             sequence=sysfs.sequence(directory),
             rotational=sysfs.is_rotational(directory),
+            integrity=sysfs.has_integrity(directory),
         )
 
     async def _content(self, name: str, path: str, file: str) -> tuple[bool, str]:

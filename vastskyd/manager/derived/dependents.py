@@ -178,7 +178,7 @@ def _is_in_maintenance(record: Record | None) -> bool:
 def _of_disk(record: Record | None) -> object:
     if not isinstance(record, Disk):
         return None
-    return record.node, record.state, record.drive, record.file
+    return record.node, record.state, record.drive, record.file, record.integrity
 
 
 def _of_task(record: Record | None) -> tuple[NodeId, str] | None:

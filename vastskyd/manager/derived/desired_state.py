@@ -160,14 +160,17 @@ def _is_looped_back(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> b
     A parity leg must not cache writes, because md releases journal entries while it flushes the
     legs (drivers/md/raid5-cache.c, r5l_do_reclaim). Partitions and loop devices keep their cache.
     A write-back leg needs NBD's errors: dm-multipath passes a disk's own on to md, which ignores
-    those of flushes.
+    those of flushes. NBD also hides a disk's integrity profile, which md requires to be the same on
+    all legs (drivers/md/md.c, mddev_stack_new_rdev).
     """
     if is_cached(volume, segment) and leg in segment.legs:
         return True
     change = segment.change
     layout = change.layout if change and leg in change.legs else volume.layout_of(segment)
     traits = LAYOUTS[layout]
-    return traits.needs_export or bool(traits.parity_legs and (disk.drive or disk.file))
+    if traits.needs_export or (traits.has_array and disk.integrity):
+        return True
+    return bool(traits.parity_legs and (disk.drive or disk.file))
 
 
 def _target_sector_bytes(volume: Volume, transport: Transport) -> int:

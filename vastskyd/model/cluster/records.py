@@ -215,6 +215,7 @@ class Disk(SparseRecord):
         "automatic": 1,
         "reported": 1,
         "disk_class": 2,
+        "integrity": 3,
     }
 
     id: DiskId
@@ -250,6 +251,8 @@ class Disk(SparseRecord):
     """The reason given by a user or a monitor who declared the disk failing; otherwise empty."""
     disk_class: str = ""
     """Empty until its host has proposed one, which older releases do not."""
+    integrity: bool = False
+    """Its sectors carry protection information or other metadata."""
 
 
 class ExtentState(StrEnum):

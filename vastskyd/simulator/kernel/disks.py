@@ -76,9 +76,9 @@ class FakeMedia:
 
     `found` is a foreign signature. `done` counts accesses. `cache` is None if every write is
     durable. `smart` is the disk's SMART data, unless it is `asleep`. `drive`, `file`,
-    `sector_bytes` and `rotational` are as in ports.BlockDevice. `zero_bytes_s` is the wipe rate,
-    `zeroed_bytes` counts what was wiped, and `idle_delay_s` is how long requests at idle priority
-    are held back.
+    `sector_bytes`, `rotational` and `integrity` are as in ports.BlockDevice. `zero_bytes_s` is the
+    wipe rate, `zeroed_bytes` counts what was wiped, and `idle_delay_s` is how long requests at idle
+    priority are held back.
     """
 
     serial: str
@@ -104,6 +104,7 @@ class FakeMedia:
     zeroed_bytes: int = 0
     idle_delay_s: float = 0.0
     rotational: bool = False
+    integrity: bool = False
 
     def _used(self) -> set[int]:
         """Returns the grains that have content or a defect."""
@@ -309,6 +310,7 @@ class FakeDisks:
             sector_bytes=media.sector_bytes,
             sequence=str(block.sequence),
             rotational=media.rotational,
+            integrity=media.integrity,
         )
 
     async def activity(self) -> dict[str, Activity]:
