@@ -35,7 +35,7 @@ def joined(*fragments):
 @given(st.binary(max_size=40), st.dictionaries(st.text(min_size=1), st.text(), max_size=3))
 def test_targets_round_trip(key, query):
     target = parse_target(f"/bucket/{quote(key)}?{urlencode(query)}")
-    assert target[1:] == ("bucket", key, query)
+    assert target[1:4] == ("bucket", key, query)
 
 
 @given(joined("/", "//", "b", "%", "%2", "%2F", "%ff", "?", "&", "=", "+", "versionId", "http://"))

@@ -17,6 +17,7 @@ from typing import Final
 
 import msgspec
 import uvloop
+from cryptography import x509
 
 # Imported at the start, because a package upgrade replaces the modules under a running gateway.
 import vastskyd.objects.sets.remote
@@ -81,6 +82,7 @@ class _Gateway:
         self._options = plan.store_options(service, volume, tls := plan.tls_files(directory))
         index_tls = None if service.index_url else create_context(tls, server=False)
         self._index = PostgresDatabase(plan.index_url(service), self._options.wait_s, index_tls)
+        self._dns_names: frozenset[str] = frozenset()
         self._s3_tls = self._load_s3_identity() if service.s3_identity else None
         self._s3 = sockets.listen_everywhere(settings.address, service.s3_port)
         ports = (service.spread.rpc_port, service.spread.http_port) if service.spread else (0, 0)
@@ -98,6 +100,9 @@ class _Gateway:
         path = self._directory / object_units.S3_IDENTITY_FILE
         context = sockets.load_certificate(path, path)
         context.sni_callback = use_latest
+        extensions = x509.load_pem_x509_certificate(path.read_bytes()).extensions
+        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        self._dns_names = frozenset(map(str.lower, names.get_values_for_type(x509.DNSName)))
         return context
 
     async def serve(self) -> None:
@@ -167,8 +172,8 @@ class _Gateway:
         self._monitor = monitor = Monitor(store, self._volume, holds_index=holds_index)
         await stack.enter_async_context(gateway.running(monitor.jobs(_POLL_S)))
         for listener in self._s3:
-            server = monitor.count_requests(create_server(self._client_store))
-            front = serve_http(server, listener, self._s3_tls, _STOP_WAIT_S)
+            server = create_server(self._client_store, dns_names=lambda: self._dns_names)
+            front = serve_http(monitor.count_requests(server), listener, self._s3_tls, _STOP_WAIT_S)
             await stack.enter_async_context(front)
 
     def _configure(self) -> None:

@@ -64,6 +64,15 @@ def _duration(text: str) -> float:
         raise click.BadParameter(error.message) from error
 
 
+def _dns_name(text: str) -> str:
+    from vastskyd.model.cluster.store_checks import dns_name  # noqa: PLC0415
+
+    try:
+        return dns_name(text)
+    except InvalidError as error:
+        raise click.BadParameter(error.message) from error
+
+
 def _time(text: str) -> int:
     if re.fullmatch(r"[0-9]{1,18}", text):
         return int(text)
@@ -100,6 +109,7 @@ def _listen(name: str, help: str, default: str | None = None) -> _Decorator:
     "directory", metavar="DIR", required=False, type=click.Path(file_okay=False, path_type=Path)
 )
 @_listen("--listen", "The S3 address; port 0 selects a free port.", "127.0.0.1:9000")
+@_option("--dns-name", "NAME", _dns_name, "Serve buckets as BUCKET.NAME too.", multiple=True)
 @_file("--tls-cert", "Serve S3 over HTTPS with this certificate chain.")
 @_file("--tls-key", "The private key of --tls-cert.")
 @_option("--workers", "N", click.IntRange(1, 64), "The number of worker processes.")
@@ -199,6 +209,7 @@ def _plan(options: dict[str, Any]) -> Plan:
     return Plan(
         store=store,
         listen=options["listen"],
+        dns_names=frozenset(options["dns_name"]),
         workers=options["workers"] or _default_workers(store),
         tls=options["tls_cert"] and (options["tls_cert"], options["tls_key"]),
         spread=None if options["spread_bucket"] is None else _spread_options(options),

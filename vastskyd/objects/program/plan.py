@@ -20,6 +20,7 @@ class Address(NamedTuple):
 class Plan(Struct, frozen=True, kw_only=True):
     store: StoreOptions
     listen: Address
+    dns_names: frozenset[str]
     workers: int
     tls: tuple[Path, Path] | None
     """The certificate chain and the key of the S3 endpoint."""

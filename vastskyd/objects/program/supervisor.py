@@ -69,8 +69,8 @@ def _prepare(plan: Plan) -> list[Assignment]:
         keys = directory.read_credentials(path)
     further = replace(plan.store, maintenance=False)
     return [
-        Assignment(plan.store, keys, listeners[0], tls, spread),
-        *(Assignment(further, keys, listener, tls, None) for listener in listeners[1:]),
+        Assignment(plan.store, keys, listeners[0], tls, spread, plan.dns_names),
+        *(Assignment(further, keys, each, tls, None, plan.dns_names) for each in listeners[1:]),
     ]
 
 

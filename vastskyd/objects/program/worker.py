@@ -41,6 +41,7 @@ class Assignment(Struct, frozen=True):
     s3: socket.socket
     tls: ssl.SSLContext | None
     spread: SpreadFront | None
+    dns_names: frozenset[str]
 
 
 def run(assignment: Assignment, report: Connection) -> None:
@@ -75,7 +76,8 @@ async def _fronts(store: Store, assignment: Assignment) -> list[AbstractAsyncCon
     def find_key(key_id: str) -> AccessKey | None:
         return assignment.keys.get(key_id) or store.access_key(key_id)
 
-    fronts = [serve_http(create_server(store, find_key), assignment.s3, assignment.tls)]
+    server = create_server(store, find_key, dns_names=lambda: assignment.dns_names)
+    fronts = [serve_http(server, assignment.s3, assignment.tls)]
     if spread := assignment.spread:
         await prepare_bucket(store, spread.options)
         operations = Operations(store, spread.options, address_of(spread.http))

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncGenerator, Mapping
 from typing import NamedTuple
+from urllib.parse import quote
 
 from aiohttp import web
 
@@ -81,6 +82,7 @@ class Call:
     """An authenticated or anonymous request. Header names are in lowercase."""
 
     __slots__ = (
+        "_is_hosted",
         "_request",
         "_signer",
         "_timeout_s",
@@ -104,7 +106,7 @@ class Call:
     ) -> None:
         self.store = store
         self.method = request.method
-        _, self.bucket, self.key, self.query = target
+        _, self.bucket, self.key, self.query, self._is_hosted = target
         self.headers = headers
         self.access_key = signer.key if signer else None
         self._request = request
@@ -116,8 +118,9 @@ class Call:
         return select_version(self.query.get("versionId"))
 
     @property
-    def origin(self) -> str:
-        return f"{self._request.scheme}://{self.headers.get('host', '')}"
+    def url(self) -> str:
+        path = quote(self.key) if self._is_hosted else f"{self.bucket}/{quote(self.key)}"
+        return f"{self._request.scheme}://{self.headers.get('host', '')}/{path}"
 
     def page_size(self, name: str) -> int:
         text = self.query.get(name)

@@ -46,7 +46,8 @@ def parse_range(text: str, size: int) -> tuple[int, int] | None:
     else:
         start, end = max(size - int(last), 0), size
     if start >= end:
-        raise S3Error("InvalidRange", headers={"Content-Range": f"bytes */{size}"})
+        headers = {"Content-Range": f"bytes */{size}"}
+        raise S3Error("InvalidRange", "", headers, RangeRequested=text, ActualObjectSize=str(size))
     return start, end
 
 
@@ -76,11 +77,11 @@ def is_modified(headers: Mapping[str, str], info: ObjectInfo, prefix: str = "") 
     modified = info.modified_ms // 1000
     if (text := headers.get(prefix + "if-match")) is not None:
         if not etag_matches(text, info.etag):
-            raise S3Error("PreconditionFailed")
+            raise S3Error("PreconditionFailed", Condition=f"{prefix}If-Match")
     elif text := headers.get(prefix + "if-unmodified-since"):
         limit = parse_http_date(text)
         if limit is not None and modified > limit:
-            raise S3Error("PreconditionFailed")
+            raise S3Error("PreconditionFailed", Condition=f"{prefix}If-Unmodified-Since")
     if (text := headers.get(prefix + "if-none-match")) is not None:
         return not etag_matches(text, info.etag, weak=True)
     if text := headers.get(prefix + "if-modified-since"):
@@ -98,10 +99,10 @@ def write_condition(headers: Mapping[str, str]) -> Condition | None:
         if current is None:
             if match is not None:
                 raise S3Error("NoSuchKey")
-        elif (match is not None and not etag_matches(match, current.etag)) or (
-            none_match is not None and etag_matches(none_match, current.etag, weak=True)
-        ):
-            raise S3Error("PreconditionFailed")
+        elif match is not None and not etag_matches(match, current.etag):
+            raise S3Error("PreconditionFailed", Condition="If-Match")
+        elif none_match is not None and etag_matches(none_match, current.etag, weak=True):
+            raise S3Error("PreconditionFailed", Condition="If-None-Match")
 
     return check
 

@@ -33,6 +33,7 @@ def _render(error: S3Error, request_id: str) -> bytes:
     fields: documents.Children = [
         ("Code", error.code),
         ("Message", error.message),
+        *error.elements.items(),
         ("RequestId", request_id),
     ]
     return documents.render("Error", fields)

@@ -1,6 +1,8 @@
 """Opens the source of CopyObject and UploadPartCopy."""
 
-from vastskyd.objects.errors import NoSuchKeyError
+import re
+
+from vastskyd.objects.errors import NoSuchBucketError, NoSuchKeyError
 from vastskyd.objects.reader import Reader
 from vastskyd.objects.s3 import checksums, conditions
 from vastskyd.objects.s3.call import (
@@ -12,9 +14,9 @@ from vastskyd.objects.s3.call import (
     xml,
 )
 from vastskyd.objects.s3.documents import Children
-from vastskyd.objects.s3.errors import S3Error, unsupported
+from vastskyd.objects.s3.errors import S3Error, translate, unsupported
 from vastskyd.objects.s3.payload import OBJECT_BYTES_MAX
-from vastskyd.objects.s3.target import Target, parse_target
+from vastskyd.objects.s3.target import Target, describe, parse_target
 from vastskyd.objects.values import NULL_VERSION, Checksum, ObjectInfo, Part, Received
 
 
@@ -33,7 +35,8 @@ class CopyChecksum:
 
 
 def parse_source(text: str) -> Target:
-    source = parse_target("/" + text.removeprefix("/"))
+    """Clients encode the header like a form value: + is a space, and slashes may be escaped."""
+    source = parse_target(re.sub("^(/|%2[Ff])?", "/", text.replace("+", " ")))
     if source.bucket.startswith("arn:"):
         raise unsupported("An ARN as the copy source")
     if not source.key or source.query.keys() - {"versionId"}:
@@ -48,10 +51,10 @@ async def open_source(call: Call) -> tuple[Target, Reader]:
     selector = select_version(source.query.get("versionId"))
     try:
         reader = await call.store.open(source.bucket, source.key, selector)
-    except NoSuchKeyError as error:
-        if names_marker(error, selector):
+    except (NoSuchBucketError, NoSuchKeyError) as error:
+        if isinstance(error, NoSuchKeyError) and names_marker(error, selector):
             raise S3Error("InvalidRequest", "The copy source is a delete marker.") from None
-        raise
+        raise describe(translate(error), source) from None
     if not conditions.is_modified(call.headers, reader.info, "x-amz-copy-source-"):
         raise S3Error("PreconditionFailed")
     return source, reader

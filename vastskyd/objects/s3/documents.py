@@ -9,7 +9,14 @@ from vastskyd.objects.s3.errors import S3Error, unsupported
 
 DEPTH_MAX = 8
 ELEMENTS_MAX = 50_000  # 10,000 parts, each with a number, an ETag and a checksum
+ATTRIBUTES_MAX = 4
+TOKEN_BYTES_MAX = 16 * 1024
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
+
+# Expat reports a tag only after it has collected all of its attributes.
+_LONG_TOKEN = re.compile(b"<[^<]{%d}" % TOKEN_BYTES_MAX)
+_NEUTRAL_ATTRIBUTE = re.compile("xmlns(:.+)?|.+:(type|schemaLocation)")
+_BLANKS = " \t\r\n"
 
 Content: TypeAlias = "str | bytes | int | bool | Sequence[tuple[str, Content]] | None"
 Children: TypeAlias = list[tuple[str, Content]]
@@ -24,6 +31,7 @@ class Element:
         self.children: tuple[()] | list[Element] = ()
 
     def all(self, name: str) -> list["Element"]:
+        self.refuse_text()
         return [child for child in self.children if child.name == name]
 
     def find(self, name: str) -> "Element | None":
@@ -58,10 +66,16 @@ class Element:
 
     def only(self, *names: str) -> "Element":
         """Refuses other children, which would request a feature that is then ignored."""
+        if names:
+            self.refuse_text()
         for child in self.children:
             if child.name not in names:
                 raise unsupported(f"The element {child.name[:64]} in {self.name}")
         return self
+
+    def refuse_text(self) -> None:
+        if self.text.strip(_BLANKS):
+            raise malformed(f"{self.name[:64]} contains text where elements are expected")
 
 
 def malformed(reason: str) -> S3Error:
@@ -70,25 +84,36 @@ def malformed(reason: str) -> S3Error:
 
 def parse(data: bytes, *roots: str) -> Element:
     """Parses a document whose root has one of the given names. Namespaces are ignored."""
+    if _LONG_TOKEN.search(data):
+        raise malformed(f"a tag with its text exceeds {TOKEN_BYTES_MAX} bytes")
     top = Element("The document")
     stack = [top]
     count = 0
 
-    def start(name: str, _attributes: object) -> None:
+    def start(name: str, attributes: dict[str, str]) -> None:
         nonlocal count
         count += 1
         if count > ELEMENTS_MAX or len(stack) > DEPTH_MAX:
             raise malformed("it has too many elements, or they are nested too deeply")
+        if len(attributes) > ATTRIBUTES_MAX or not all(
+            map(_NEUTRAL_ATTRIBUTE.fullmatch, attributes)
+        ):
+            raise malformed(f"{name[:64]} has unexpected attributes")
         element, parent = Element(name.rpartition(":")[2]), stack[-1]
         if parent.children:
             parent.children.append(element)
         else:
+            parent.refuse_text()
             parent.children = [element]
         stack.append(element)
 
     def characters(text: str) -> None:
-        if not stack[-1].children:
-            stack[-1].text += text
+        element = stack[-1]
+        if element.children:
+            element.text = text
+            element.refuse_text()
+        else:
+            element.text += text
 
     def doctype(*_: object) -> NoReturn:
         raise malformed("document type declarations and entities are not allowed")

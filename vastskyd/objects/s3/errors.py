@@ -25,18 +25,23 @@ _ERRORS = {
     "InvalidDigest": (400, "The Content-MD5 header is invalid."),
     "InvalidPart": (400, "A part does not exist, or its ETag or checksum does not match."),
     "InvalidPartOrder": (400, "The parts are not in ascending order."),
+    "InvalidPolicyDocument": (400, "The policy of the form is invalid."),
     "InvalidRange": (416, "The requested range is not satisfiable."),
     "InvalidRequest": (400, "The request is invalid."),
     "InvalidTag": (400, "A tag is invalid."),
     "InvalidURI": (400, "The URI cannot be parsed."),
     "KeyTooLongError": (400, "The key is longer than 1024 bytes."),
+    "MalformedPOSTRequest": (400, "The body is not well-formed multipart/form-data."),
+    "MalformedPolicy": (400, "The bucket policy is invalid."),
     "MalformedTrailerError": (400, "The trailer is malformed."),
     "MalformedXML": (400, "The XML is not well-formed or does not match the schema."),
     "MaxMessageLengthExceeded": (400, "The request body is too large."),
+    "MaxPostPreDataLengthExceededError": (400, "The fields of the form are too large."),
     "MetadataTooLarge": (400, "The metadata headers exceed the maximum size."),
     "MethodNotAllowed": (405, "The method is not allowed for this resource."),
     "MissingContentLength": (411, "The Content-Length header is required."),
     "NoSuchBucket": (404, "The bucket does not exist."),
+    "NoSuchBucketPolicy": (404, "The bucket has no policy."),
     "NoSuchCORSConfiguration": (404, "The bucket has no CORS configuration."),
     "NoSuchKey": (404, "The key does not exist."),
     "NoSuchLifecycleConfiguration": (404, "The bucket has no lifecycle configuration."),
@@ -44,7 +49,8 @@ _ERRORS = {
     "NoSuchUpload": (404, "The multipart upload does not exist."),
     "NoSuchVersion": (404, "The version does not exist."),
     "NotImplemented": (501, "This feature is not supported."),
-    "PreconditionFailed": (412, "At least one of the preconditions did not hold."),
+    # s3fs recognizes a file that has changed by the word "pre-conditions".
+    "PreconditionFailed": (412, "At least one of the pre-conditions you specified did not hold"),
     "RequestHeaderSectionTooLarge": (400, "The request line or headers exceed the maximum size."),
     "RequestTimeTooSkewed": (403, "The request time differs too much from the server's time."),
     "RequestTimeout": (400, "The body did not arrive within the timeout."),
@@ -57,12 +63,17 @@ _ERRORS = {
 
 class S3Error(Exception):
     def __init__(
-        self, code: str, message: str = "", headers: Mapping[str, str] | None = None
+        self,
+        code: str,
+        message: str = "",
+        headers: Mapping[str, str] | None = None,
+        **elements: str | None,
     ) -> None:
         self.code = code
         self.status, default = _ERRORS[code]
         self.message = message or default
         self.headers = headers or {}
+        self.elements = elements
         super().__init__(f"{code}: {self.message}")
 
 

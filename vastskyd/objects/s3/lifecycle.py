@@ -2,22 +2,28 @@
 
 import secrets
 from collections.abc import Sequence
+from itertools import cycle
 from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from vastskyd.objects.s3.call import Call, Reply, empty, xml
+from vastskyd.objects.s3.call import LIST_BYTES_MAX, Call, Reply, empty, xml
 from vastskyd.objects.s3.conditions import http_date
-from vastskyd.objects.s3.documents import Children, Element, malformed
+from vastskyd.objects.s3.documents import Children, Element, malformed, parse
 from vastskyd.objects.s3.errors import S3Error
 from vastskyd.objects.values import KEY_BYTES_MAX, ExpiryRule, ObjectInfo, expiry_time_ms
 
 RULES_MAX = 1000
 DAYS_MAX = 1_000_000
 ID_CHARACTERS_MAX = 255
+MINIMUM_SIZE = "x-amz-transition-default-minimum-object-size"
 
-# Clients compare what they read with what they wrote, so the older syntax is preserved.
-_PREFIX_SYNTAX = "s3.lifecycle_prefix_element"
+# Clients compare what they read with what they wrote, so these are preserved without an effect.
+_MINIMUM_SIZES = ("all_storage_classes_128K", "varies_by_storage_class")
+_MINIMUM_SIZE_SETTING = "s3.lifecycle_minimum_size"
+# The initials of the elements around each rule's prefix. Release 0.4.0 stores "true" or nothing.
+_SYNTAX = "s3.lifecycle_prefix_element"
+_SCOPES = ("Filter", "And", "Prefix")
 _NONCURRENT = ("NoncurrentVersionExpiration", "NoncurrentDays")
 _UPLOADS = ("AbortIncompleteMultipartUpload", "DaysAfterInitiation")
 
@@ -73,12 +79,20 @@ def parse_rules(configuration: Element) -> tuple[ExpiryRule, ...]:
     return rules
 
 
-def _render_rule(rule: ExpiryRule, prefix_syntax: bool) -> Children:
-    prefix = ("Prefix", rule.prefix)
+def _syntax(element: Element) -> str:
+    return "".join(
+        each.name[0] + _syntax(each) for each in element.children if each.name in _SCOPES
+    )
+
+
+def _render_rule(rule: ExpiryRule, syntax: str) -> Children:
+    scope: Children = [("Prefix", rule.prefix)] if "P" in syntax else []
+    for name in ("And", "Filter"):
+        scope = [(name, scope)] if name[0] in syntax else scope
     expiration = [("Days", rule.days), ("ExpiredObjectDeleteMarker", rule.expired_markers or None)]
     return [
         ("ID", rule.id),
-        prefix if prefix_syntax else ("Filter", [prefix]),
+        *scope,
         ("Status", "Enabled" if rule.enabled else "Disabled"),
         ("Expiration", expiration if rule.days or rule.expired_markers else None),
         (_NONCURRENT[0], rule.noncurrent_days and [(_NONCURRENT[1], rule.noncurrent_days)]),
@@ -103,20 +117,29 @@ async def get_lifecycle(call: Call) -> Reply:
     settings = (await call.store.get_bucket(call.bucket)).settings
     if not settings.expiry:
         raise S3Error("NoSuchLifecycleConfiguration")
-    prefix_syntax = bool(settings.extra.get(_PREFIX_SYNTAX))
-    rules: Children = [("Rule", _render_rule(rule, prefix_syntax)) for rule in settings.expiry]
-    return xml("LifecycleConfiguration", rules)
+    stored = settings.extra.get(_SYNTAX) or "FP"
+    syntaxes = cycle(stored.replace("true", "P").split())
+    rules: Children = [("Rule", _render_rule(rule, next(syntaxes))) for rule in settings.expiry]
+    size = settings.extra.get(_MINIMUM_SIZE_SETTING, _MINIMUM_SIZES[0])
+    return xml("LifecycleConfiguration", rules, {MINIMUM_SIZE: size})
 
 
 async def put_lifecycle(call: Call) -> Reply:
-    configuration = await call.document("LifecycleConfiguration", "BucketLifecycleConfiguration")
+    data = await call.read(LIST_BYTES_MAX)
+    configuration = parse(data, "LifecycleConfiguration", "BucketLifecycleConfiguration")
     rules = parse_rules(configuration)
-    uses_prefix = any(rule.find("Prefix") for rule in configuration.children)
-    syntax = {_PREFIX_SYNTAX: "true" if uses_prefix else ""}
+    size = call.headers.get(MINIMUM_SIZE, _MINIMUM_SIZES[0])
+    if size not in _MINIMUM_SIZES:
+        raise S3Error("InvalidArgument", f"{MINIMUM_SIZE} must be {' or '.join(_MINIMUM_SIZES)}.")
+    syntaxes = [_syntax(rule) or "-" for rule in configuration.children]
+    extra = {
+        _SYNTAX: "" if set(syntaxes) == {"FP"} else " ".join(syntaxes),
+        _MINIMUM_SIZE_SETTING: size,
+    }
     await call.store.update_bucket(
-        call.bucket, lambda old: replace(old, expiry=rules, extra=old.extra | syntax)
+        call.bucket, lambda old: replace(old, expiry=rules, extra=old.extra | extra)
     )
-    return empty()
+    return Reply(200, {MINIMUM_SIZE: size})
 
 
 async def delete_lifecycle(call: Call) -> Reply:

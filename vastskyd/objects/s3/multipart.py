@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
 from typing import NamedTuple
-from urllib.parse import quote
 
 from msgspec.structs import replace
 
@@ -96,7 +95,7 @@ def parse_part_list(data: bytes) -> list[ListedPart]:
         declared = [
             Checksum(_CHECKSUM_ELEMENTS[child.name], child.text)
             for child in part.children
-            if child.name in _CHECKSUM_ELEMENTS and child.text
+            if child.name in _CHECKSUM_ELEMENTS and child.only().text
         ]
         parts.append(ListedPart(number, part.required("ETag").strip().strip('"'), declared))
     if not 0 < len(parts) <= PART_NUMBER_MAX:
@@ -147,7 +146,7 @@ async def complete_upload(call: Call) -> Reply:
         condition=conditions.write_condition(call.headers),
     )
     fields: Children = [
-        ("Location", f"{call.origin}/{call.bucket}/{quote(call.key)}"),
+        ("Location", call.url),
         ("Bucket", call.bucket),
         ("Key", to_text(call.key)),
         ("ETag", f'"{info.etag}"'),

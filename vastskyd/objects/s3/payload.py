@@ -27,6 +27,7 @@ _SIGNED_CHUNKS = (
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER",
 )
+_DECODED_LENGTH = "x-amz-decoded-content-length"
 _UNSIGNED_CHUNKS = "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
 
 
@@ -61,10 +62,20 @@ class Payload:
         self._checksum: Checksum | None = None
         self.hashers: list[checksums.Digest] = []
         self._select_encoding(headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD), signer)
-        name = "x-amz-decoded-content-length" if self._decoder else "content-length"
+        # Without a decoder, the decoded length keeps the framing from being stored as data.
+        is_framed = self._decoder or _DECODED_LENGTH in headers
+        name = _DECODED_LENGTH if is_framed else "content-length"
         self._size = parse_count(headers[name], name) if name in headers else None
         if self._size is None and self._decoder:
             raise S3Error("MissingContentLength", f"The {name} header is required.")
+        if (
+            "aws-chunked" in headers.get("content-encoding", "")
+            and not is_framed
+            and self._size != 0
+        ):
+            raise S3Error("InvalidRequest", f"The aws-chunked encoding requires {_DECODED_LENGTH}.")
+        if headers.get("transfer-encoding", "chunked").lower() != "chunked":
+            raise unsupported("A Transfer-Encoding other than chunked")
 
     def _select_encoding(self, mode: str, signer: Signer | None) -> None:
         if _SHA256.fullmatch(mode):

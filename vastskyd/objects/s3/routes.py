@@ -23,6 +23,7 @@ from vastskyd.objects.s3 import (
 from vastskyd.objects.s3.attributes import METADATA_PREFIX
 from vastskyd.objects.s3.call import OWNER_ID, Call, Reply, check_bucket_access
 from vastskyd.objects.s3.errors import S3Error, unsupported
+from vastskyd.objects.s3.target import SUBRESOURCES
 
 Operation = Callable[[Call], Awaitable[Reply]]
 
@@ -101,9 +102,7 @@ _BUCKET = {
     ("PUT", "cors"): _route(cors.put_cors, "", _BODY),
     ("DELETE", "cors"): _route(cors.delete_cors),
     ("GET", "lifecycle"): _route(lifecycle.get_lifecycle),
-    ("PUT", "lifecycle"): _route(
-        lifecycle.put_lifecycle, "", [*_BODY, "x-amz-transition-default-minimum-object-size"]
-    ),
+    ("PUT", "lifecycle"): _route(lifecycle.put_lifecycle, "", [*_BODY, lifecycle.MINIMUM_SIZE]),
     ("DELETE", "lifecycle"): _route(lifecycle.delete_lifecycle),
 }
 _OBJECT = {
@@ -148,8 +147,9 @@ def _find(call: Call) -> Route:
     for name, value in call.query.items():
         if route and (name == subresource or name in route.parameters):
             continue
-        # Web pages add parameters with a value to defeat caches. Subresources have none.
-        if not (route and route.operation is reads.get_object and value and name != "uploadId"):
+        # Web pages add arbitrary parameters to defeat caches.
+        is_subresource = name == "uploadId" or (name in SUBRESOURCES and not value)
+        if is_subresource or not (route and route.operation is reads.get_object):
             raise unsupported(f"The parameter or subresource {name[:64]}")
     if route is None:
         raise unsupported(f"{call.method} on this resource")

@@ -3,29 +3,36 @@
 import contextlib
 import logging
 import time
+from collections.abc import Callable
 
 from aiohttp import web
 
 from vastskyd.objects.errors import InvalidArgumentError, NoSuchBucketError, StoreError
-from vastskyd.objects.s3 import cors, signature
+from vastskyd.objects.s3 import checksums, cors, signature, signature_v2
 from vastskyd.objects.s3.call import Call, Reply, Stream
 from vastskyd.objects.s3.connection import HEAD_BYTES_MAX, HEADERS_MAX, Limits, Server, error_reply
 from vastskyd.objects.s3.errors import S3Error, translate
 from vastskyd.objects.s3.routes import select_operation
-from vastskyd.objects.s3.target import Target, parse_target
+from vastskyd.objects.s3.target import Target, describe, parse_host, parse_target
 from vastskyd.objects.sendfile import write_piece
 from vastskyd.objects.store import Store
 
 _log = logging.getLogger(__name__)
+_LOCAL_NAMES = frozenset({"localhost"})
+_SDK_ALGORITHM = "x-amz-sdk-checksum-algorithm"
 
 
 def create_server(
-    store: Store, find_key: signature.FindKey | None = None, limits: Limits | None = None
+    store: Store,
+    find_key: signature.FindKey | None = None,
+    limits: Limits | None = None,
+    dns_names: Callable[[], frozenset[str]] = frozenset,
 ) -> web.Server:
     """Returns a server for `web.ServerRunner`. `find_key` is called for every request, so that
-    changes of the keys take effect at once; the default is `store.access_key`."""
+    changes of the keys take effect at once; the default is `store.access_key`. So is
+    `dns_names`, which returns the lowercase names whose subdomains are buckets."""
     limits = limits or Limits()
-    return Server(_Handler(store, find_key or store.access_key, limits).handle, limits)
+    return Server(_Handler(store, find_key or store.access_key, limits, dns_names).handle, limits)
 
 
 def _read_headers(request: web.BaseRequest) -> dict[str, str]:
@@ -42,25 +49,48 @@ def _read_headers(request: web.BaseRequest) -> dict[str, str]:
     return headers
 
 
-def _move_parameters_to_headers(target: Target, headers: dict[str, str]) -> None:
+def _take_header_parameters(query: dict[str, str]) -> dict[str, str]:
     """SDKs put the x-amz- headers of a presigned request into its query, where they are signed."""
-    for name in list(target.query):
-        if name.lower().startswith("x-amz-") and name not in signature.PARAMETERS:
-            headers[name.lower()] = target.query.pop(name)
+    return {
+        name.lower(): query.pop(name)
+        for name in list(query)
+        if name.lower().startswith("x-amz-") and name not in signature.PARAMETERS
+    }
+
+
+def _drop_placeholder_checksum(parameters: dict[str, str], headers: dict[str, str]) -> None:
+    """When the JavaScript SDK presigns an upload, it adds the checksum of an empty body."""
+    algorithm = parameters.get(_SDK_ALGORITHM, "CRC32")
+    name = f"x-amz-checksum-{algorithm.lower()}"
+    if name in parameters and algorithm in checksums.ALGORITHMS:
+        placeholder = checksums.encode(checksums.new_digest(algorithm).digest())
+        if parameters[name] == placeholder:
+            del headers[name]
+            headers.pop(_SDK_ALGORITHM, None)
 
 
 class _Handler:
-    def __init__(self, store: Store, find_key: signature.FindKey, limits: Limits) -> None:
+    def __init__(
+        self,
+        store: Store,
+        find_key: signature.FindKey,
+        limits: Limits,
+        dns_names: Callable[[], frozenset[str]],
+    ) -> None:
         self._store = store
         self._find_key = find_key
         self._limits = limits
+        self._dns_names = dns_names
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         granted: dict[str, str] = {}
-        call = None
+        call = target = None
         try:
             headers = _read_headers(request)
-            target = parse_target(request.raw_path)
+            bucket, possible = parse_host(headers.get("host", ""), self._dns_names() | _LOCAL_NAMES)
+            target = parse_target(request.raw_path, bucket)
+            if possible and target.bucket not in possible:
+                await self._check_path_style(request.method, target, possible)
             if "origin" in headers and target.bucket and request.method != "OPTIONS":
                 granted = await self._cors_headers(request.method, target.bucket, headers)
             call = self._authenticate(request, target, headers)
@@ -71,8 +101,10 @@ class _Handler:
                 _log_failure(request, cause)
                 if call is None or call.access_key is None:
                     error = S3Error(error.code)  # the details can name internal addresses
-            reply = error_reply(error)
+            reply = error_reply(describe(error, target) if target else error)
         reply.headers["Server"] = "vastsky-objects"
+        # Also without CORS rules, because a cached response can outlast their introduction.
+        reply.headers["Vary"] = "Origin"
         reply.headers.update(granted)
         if isinstance(reply.body, Stream):
             return await _stream(request, reply, reply.body)
@@ -86,14 +118,37 @@ class _Handler:
     def _authenticate(
         self, request: web.BaseRequest, target: Target, headers: dict[str, str]
     ) -> Call:
-        signer = None
+        method, now = request.method, time.time()
         # A preflight request has the URL of the actual request, which is signed for its method.
-        if request.method != "OPTIONS":
-            now = time.time()
-            signer = signature.authenticate(request.method, target, headers, self._find_key, now)
+        if method == "OPTIONS":
+            return Call(self._store, request, target, headers, None, self._limits.stall_s)
+        signer = signature.authenticate(method, target, headers, self._find_key, now)
+        call = Call(self._store, request, target, headers, signer, self._limits.stall_s)
         if target.query:
-            _move_parameters_to_headers(target, headers)
-        return Call(self._store, request, target, headers, signer, self._limits.stall_s)
+            headers |= (parameters := _take_header_parameters(target.query))
+            if signer is None and "AWSAccessKeyId" in target.query:
+                call.access_key = signature_v2.authenticate(
+                    method, target, headers, self._find_key, now
+                )
+            if method == "PUT":
+                _drop_placeholder_checksum(parameters, headers)
+        return call
+
+    async def _check_path_style(
+        self, method: str, target: Target, possible: tuple[str, ...]
+    ) -> None:
+        """Read as path-style, a virtual-hosted request would act on another bucket."""
+        is_hosted = not target.bucket and method in ("PUT", "POST", "DELETE")
+        for name in possible:
+            with contextlib.suppress(NoSuchBucketError):
+                is_hosted = is_hosted or bool(await self._store.get_bucket(name))
+        if is_hosted:
+            raise S3Error(
+                "NotImplemented",
+                "The host name appears to begin with a bucket, but the store does not know this"
+                " name. Give the store the name of its endpoint with --dns-name, or use path-style"
+                " addressing.",
+            )
 
     async def _cors_headers(
         self, method: str, bucket: str, headers: dict[str, str]

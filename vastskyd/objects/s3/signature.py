@@ -10,7 +10,7 @@ from typing import NamedTuple
 from urllib.parse import quote, unquote_to_bytes
 
 from vastskyd.objects.config import AccessKey
-from vastskyd.objects.s3.conditions import parse_http_date
+from vastskyd.objects.s3.conditions import iso_date, parse_http_date
 from vastskyd.objects.s3.errors import S3Error, unsupported
 from vastskyd.objects.s3.target import Target, to_bytes
 
@@ -18,6 +18,7 @@ ALGORITHM = "AWS4-HMAC-SHA256"
 UNSIGNED_PAYLOAD = "UNSIGNED-PAYLOAD"
 SKEW_MAX_S = 15 * 60
 EXPIRES_MAX_S = 7 * 24 * 3600
+EXPIRED = "Request has expired"  # Uppy requests a new URL after exactly this message
 PARAMETERS = tuple(
     f"X-Amz-{name}"
     for name in ("Algorithm", "Credential", "SignedHeaders", "Signature", "Date", "Expires")
@@ -33,7 +34,6 @@ _CREDENTIAL = re.compile(r"(.+)/([0-9]{8}/[!-.0-~]{0,64}/s3/aws4_request)")
 _TIMESTAMP = re.compile(r"[0-9]{8}T[0-9]{6}Z")
 _UNRESERVED_PATH = re.compile(r"[A-Za-z0-9/._~-]*")
 _BLANKS = re.compile(r"[ \t]+")
-_VERSION_2 = "Signature Version 2 (in boto3, set signature_version='s3v4')"
 
 
 class Signer:
@@ -94,7 +94,7 @@ def _parse_timestamp(text: str) -> float | None:
 def _header_claim(headers: Mapping[str, str], now: float) -> _Claim:
     authorization = headers["authorization"]
     if authorization.startswith("AWS "):
-        raise unsupported(_VERSION_2)
+        raise unsupported("Signature Version 2 in the Authorization header")
     if authorization.startswith("AWS4-ECDSA-"):
         raise unsupported("Signature Version 4A")
     fields = _AUTHORIZATION.fullmatch(authorization)
@@ -108,7 +108,7 @@ def _header_claim(headers: Mapping[str, str], now: float) -> _Claim:
             raise S3Error("AccessDenied", "A valid Date or x-amz-date header is required.")
         timestamp = ""
     if abs(now - signed_at) > SKEW_MAX_S:
-        raise S3Error("RequestTimeTooSkewed")
+        raise S3Error("RequestTimeTooSkewed", ServerTime=iso_date(int(now)))
     timestamp = timestamp or f"{datetime.fromtimestamp(signed_at, UTC):%Y%m%dT%H%M%SZ}"
     payload_hash = headers.get("x-amz-content-sha256")
     if payload_hash is None:
@@ -130,7 +130,7 @@ def _query_claim(query: Mapping[str, str], now: float) -> _Claim:
     if int(expires) > EXPIRES_MAX_S:
         raise S3Error("AccessDenied", f"X-Amz-Expires must be at most {EXPIRES_MAX_S} seconds.")
     if now > signed_at + int(expires):
-        raise S3Error("AccessDenied", "The request has expired.")
+        raise S3Error("AccessDenied", EXPIRED)
     if now < signed_at - SKEW_MAX_S:
         raise S3Error("AccessDenied", "The request is not valid yet.")
     payload_hash = query.get("X-Amz-Content-Sha256", UNSIGNED_PAYLOAD)
@@ -179,8 +179,6 @@ def authenticate(
         claim = _header_claim(headers, now)
     elif presigned:
         claim = _query_claim(query, now)
-    elif "AWSAccessKeyId" in query:
-        raise unsupported(_VERSION_2)
     else:
         return None
     credential = _CREDENTIAL.fullmatch(claim.credential)
