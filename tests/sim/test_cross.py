@@ -60,6 +60,8 @@ DEFAULT_SAMPLE = {
     "three-managers/host-down-with-snapshot/grow": REFUSED,
     "three-managers/off-for-maintenance/maintain-peer": WAITS,
     "three-managers/changing-managers/maintain-head": DONE,
+    "two-hosts/manager-just-restarted/snapshot": DONE,
+    "three-managers/leader-just-changed/backup": DONE,
     "three-managers/served/managers": DONE,
     "three-hosts-write-back/host-down/cache": DONE,
     "three-hosts-raid5/healthy/widen": REFUSED,

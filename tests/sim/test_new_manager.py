@@ -3,17 +3,21 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from tests.sim import shapes
 from tests.sim.backups import BACK_UP, prepare, shown, simulate, succeeds
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.test_maintenance_safety import still_running
+from vastskyd.manager.commands import maintenance
 from vastskyd.manager.service import Manager
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.protocol.peer_requests import SendReport
+from vastskyd.model.units import MIB
 
 RESTORE = requests.RestoreBackup(backup="v", name="r")
 
@@ -45,9 +49,85 @@ async def restart_manager(cluster: SimCluster) -> None:
     await cluster.until("all hosts have reconnected", 30, are_connected)
 
 
+def connect_late(cluster: SimCluster, host: str, after_s: float) -> None:
+    """Restarts the manager, and keeps the host from finding it."""
+    cluster.world.kill_daemon("n1")
+    cluster.world.network.cut_control("n1", host)
+    asyncio.get_running_loop().call_later(after_s, cluster.world.heal)
+
+
+async def until_resumed(cluster: SimCluster, host: str) -> None:
+    await cluster.until("it has ended", 20, lambda: not cluster.state().nodes[host].maintenance)
+
+
 async def is_healthy(cluster: SimCluster) -> bool:
     nodes = (await cluster.ask(requests.ListNodes())).nodes
     return all(node.version for node in nodes) and (await cluster.status()).health == "ok"
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        BACK_UP,
+        requests.CreateVolume(name="w", size_bytes=16 * MIB, thin=True),
+        requests.CreateVolume(name="w", size_bytes=16 * MIB, layout=Layout.RAID5),
+    ],
+    ids=["backup", "thin", "parity"],
+)
+def test_request_waits_for_a_late_report(monkeypatch: pytest.MonkeyPatch, change) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await prepare(cluster)
+        asyncio.get_running_loop().call_later(15, delay_reports(monkeypatch).set)
+        await restart_manager(cluster)
+        await cluster.do(change)
+
+    shapes.simulate(body, three_hosts, limit_s=600)
+
+
+def test_dead_host_delays_placement_for_a_limited_time_and_an_attach_not_at_all() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create(copies=3)
+        cluster.world.power_cut("n3")
+        cluster.world.kill_daemon("n1")
+        async with asyncio.timeout(4):
+            await cluster.ask(requests.AttachVolume(volume="v", head="n2"))
+        async with asyncio.timeout(21):
+            await cluster.ask(requests.CreateVolume(name="w", size_bytes=16 * MIB))
+
+    shapes.simulate(body, three_hosts, limit_s=600)
+
+
+def test_schedule_waits_for_a_late_report(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await prepare(cluster)
+        asyncio.get_running_loop().call_later(28, delay_reports(monkeypatch).set)
+        await restart_manager(cluster)
+        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600, keep=2))
+        await cluster.until("it has a pool", 60, lambda: cluster.state_of("v").pool)
+        assert "snapshot-failed" not in await cluster.events()
+
+    shapes.simulate(body, three_hosts, limit_s=600)
+
+
+@pytest.mark.parametrize("cause", ["forced attach", "short rebuild delay"])
+def test_legs_of_a_late_host_are_kept(cause: str) -> None:
+    policy = POLICY if cause == "forced attach" else replace(POLICY, rebuild_delay_s=2.0)
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create()
+        await cluster.attach(head="n1")
+        await cluster.detach()
+        before = cluster.state_of("v").segments[0].legs
+        late = max(cluster.state().disk_of(leg.extent).node for leg in before)
+        if cause != "forced attach":
+            await cluster.attach(head="n1")
+        connect_late(cluster, late, 12)
+        if cause == "forced attach":
+            await cluster.attach(head="n1", force=True)
+        await cluster.until("all have reported", 60, lambda: is_healthy(cluster))
+        assert cluster.state_of("v").segments[0].legs == before
+
+    shapes.simulate(body, lambda: shapes.converged(1, 3, policy=policy), limit_s=600)
 
 
 def test_first_backup_names_the_missing_report(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -55,7 +135,7 @@ def test_first_backup_names_the_missing_report(monkeypatch: pytest.MonkeyPatch) 
         await prepare(cluster)
         delay_reports(monkeypatch)
         await restart_manager(cluster)
-        with pytest.raises(ConflictError, match="n3 has just connected"):
+        with pytest.raises(ConflictError, match="n3 is connected, but"):
             await cluster.ask(BACK_UP)
 
     shapes.simulate(body, three_hosts, limit_s=600)
@@ -68,7 +148,7 @@ def test_schedule_names_the_missing_report(monkeypatch: pytest.MonkeyPatch) -> N
         await restart_manager(cluster)
         await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600, keep=2))
         await cluster.until("it is due", 120, lambda: cluster.state_of("v").schedule.failure)
-        assert "n3 has just connected" in cluster.state_of("v").schedule.failure
+        assert "n3 is connected, but" in cluster.state_of("v").schedule.failure
 
     shapes.simulate(body, three_hosts, limit_s=600)
 
@@ -82,8 +162,9 @@ def test_restore_keeps_the_kind_of_volume(monkeypatch: pytest.MonkeyPatch, setti
         await restart_manager(cluster)
         overdue = await cluster.job(await cluster.start_job(RESTORE))
         assert overdue.state is JobState.FAILED
-        assert "n3 has just connected" in overdue.message
-        asyncio.get_running_loop().call_later(15, deliver.set)
+        assert "n3 is connected, but" in overdue.message
+        await restart_manager(cluster)
+        asyncio.get_running_loop().call_later(25, deliver.set)
         await succeeds(cluster, await cluster.start_job(RESTORE))
         original, restored = await cluster.volume("v"), await cluster.volume("r")
         assert (restored.thin, restored.layout) == (original.thin, original.layout)
@@ -117,12 +198,54 @@ def test_maintenance_does_not_end_when_its_host_finds_the_new_manager(
     shapes.simulate(body, three_hosts, limit_s=600)
 
 
-def test_maintenance_ends_if_its_daemon_restarted_with_the_manager() -> None:
+@pytest.mark.parametrize("host", ["n1", "n3"])
+def test_maintenance_ends_if_its_daemon_restarted_with_the_manager(host: str) -> None:
     async def body(cluster: SimCluster) -> None:
-        await cluster.do(requests.MaintainNode(node="n3", until_back=True))
-        cluster.world.kill_daemon("n3")
+        await cluster.do(requests.MaintainNode(node=host, until_back=True))
+        cluster.world.kill_daemon(host)
         await restart_manager(cluster)
-        await cluster.until("it has ended", 10, lambda: not cluster.state().nodes["n3"].maintenance)
+        await until_resumed(cluster, host)
+
+    shapes.simulate(body, three_hosts, limit_s=600)
+
+
+@pytest.mark.parametrize("restarts", [True, False])
+def test_maintenance_recorded_by_0_3_0(monkeypatch: pytest.MonkeyPatch, restarts: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        with monkeypatch.context() as older:
+            older.setattr(maintenance, "Maintenance", lambda life, **rest: Maintenance(**rest))
+            older.setattr("vastskyd.manager.service.reconcile", lambda *_: None)
+            await cluster.ask(requests.MaintainNode(node="n3", until_back=True))
+            cluster.world.kill_daemon("n1")
+        if restarts:
+            cluster.world.kill_daemon("n3")
+            await until_resumed(cluster, "n3")
+        else:
+            await cluster.until("kept", 20, lambda: cluster.state().nodes["n3"].maintenance.life)
+
+    shapes.simulate(body, three_hosts, limit_s=600)
+
+
+def test_maintenance_of_a_host_that_is_off_ends_when_it_returns() -> None:
+    async def body(cluster: SimCluster) -> None:
+        cluster.world.power_cut("n3")
+        cluster.world.kill_daemon("n1")
+        await cluster.ask(requests.MaintainNode(node="n3", until_back=True))
+        cluster.power_on("n3")
+        await until_resumed(cluster, "n3")
+
+    shapes.simulate(body, three_hosts, limit_s=600)
+
+
+@pytest.mark.parametrize("late", ["n2", "n3"], ids=["head", "standby"])
+def test_maintenance_moves_the_volume_despite_a_late_host(late: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        standby = ("n3", "n1")
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, standby=standby))
+        await cluster.attach(head="n2")
+        connect_late(cluster, late, 12)
+        await cluster.do(requests.MaintainNode(node="n2", until_back=True))
+        assert cluster.owner("v") == "n3"
 
     shapes.simulate(body, three_hosts, limit_s=600)
 
@@ -150,7 +273,7 @@ def test_restore_waits_for_a_restarting_host() -> None:
         await prepare(cluster, head="n1")
         await cluster.do(BACK_UP)
         cluster.world.kill_daemon("n1")
-        cluster.world.kill_daemon("n2", down_s=20.0)
+        cluster.world.kill_daemon("n2", down_s=28.0)
         job = await cluster.start_job(RESTORE)
 
         async def waits() -> bool:
@@ -161,3 +284,69 @@ def test_restore_waits_for_a_restarting_host() -> None:
         assert (await cluster.volume("r")).copies == 2
 
     simulate(body)
+
+
+# --- a new leader -------------------------------------------------------------------------------
+
+
+def three_managers() -> SimCluster:
+    return shapes.converged(1, 3, managers=3)
+
+
+async def attach_on_leader(cluster: SimCluster) -> tuple[str, ...]:
+    """Returns the leader and the followers."""
+    leader = cluster.world.shared.leader
+    others = tuple(name for name in cluster.heads if name != leader)
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, copies=3, standby=others))
+    await cluster.attach(head=leader)
+    assert await cluster.checker.write(leader, "v", 0)
+    return leader, *others
+
+
+@pytest.mark.parametrize("fault", ["power_cut", "freeze", "partition"])
+@pytest.mark.parametrize("heartbeat_s", [3.0, 6.0], ids=["session ends first", "lease ends first"])
+def test_volume_of_a_lost_leader_fails_over_within_20_s(
+    monkeypatch: pytest.MonkeyPatch, fault: str, heartbeat_s: float
+) -> None:
+    monkeypatch.setattr("vastskyd.simulator.peers.HEARTBEAT_TIMEOUT_S", heartbeat_s)
+
+    async def body(cluster: SimCluster) -> None:
+        leader, standby, _ = await attach_on_leader(cluster)
+        getattr(cluster.world, fault)(leader)
+        async with asyncio.timeout(20):
+            await cluster.until("it has moved", 20, lambda: cluster.attached_on("v") == standby)
+            assert await cluster.checker.write(standby, "v", 1)
+        cluster.world.thaw(leader)
+        cluster.world.heal()
+        assert not await cluster.checker.write(leader, "v", 0)
+        assert await cluster.checker.read(standby, "v", 0)
+
+    shapes.simulate(body, three_managers, limit_s=600)
+
+
+def test_new_leader_does_not_fence_a_head_that_another_host_reaches(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, *_ = await attach_on_leader(cluster)
+        shared = cluster.world.shared
+        delay_reports(monkeypatch, head)
+        await cluster.world.daemons[head].door.spawn(cluster.members[head].manager.hand_over())
+        await cluster.until("another leads", 30, lambda: shared.leader not in ("", head))
+        cluster.world.network.cut_control(head, shared.leader)
+        await asyncio.sleep(60)
+        assert cluster.attached_on("v") == head
+
+    shapes.simulate(body, three_managers, limit_s=600)
+
+
+def test_leader_that_has_just_started_gives_a_head_time_to_connect() -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, *others = await attach_on_leader(cluster)
+        cluster.world.kill_daemon(head, down_s=25.0)
+        for name in others:
+            cluster.world.kill_daemon(name)
+        await cluster.until("all have reported", 60, lambda: is_healthy(cluster))
+        assert cluster.attached_on("v") == head
+
+    shapes.simulate(body, three_managers, limit_s=600)

@@ -87,14 +87,16 @@ def test_acknowledged_write_survives_a_targets_power_loss(transport: Transport) 
     simulate(body, plain)
 
 
-def test_only_manager_is_not_switched_off_during_a_transport_change() -> None:
+@pytest.mark.parametrize("force", [False, True])
+def test_only_manager_is_not_switched_off_during_a_transport_change(force: bool) -> None:
     """A leg that changes its transport cannot reconnect without the manager."""
 
     async def body(cluster: SimCluster) -> None:
         await cluster.create(copies=3)
         await cluster.attach(head="n2")
         await cluster.ask(requests.SetVolumeTransport(volume="v", transport=Transport.ISCSI))
-        await cluster.do(requests.MaintainNode(node="n1"))
+        await cluster.do(requests.MaintainNode(node="n1", force=force))
+        assert "change of volume v is paused" in str((await cluster.status()).notes)
         cluster.world.power_cut("n1")
         async with asyncio.timeout(30):
             assert await cluster.checker.write("n2", "v", 0)

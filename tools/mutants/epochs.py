@@ -338,8 +338,8 @@ MUTANTS = (
     mutant(
         "failover-by-a-new-manager",
         "a manager that has just started takes silence for death",
-        _MOVING,
-        ("    if context.node_status[head].seen:\n", "    if head:\n"),
+        "vastskyd/manager/state/first_reports.py",
+        ("else max(delay_s, FIRST_CONTACT_S)", "else delay_s"),
         f"{_MOVES}::test_new_manager_waits_for_hosts_before_a_failover",
         f"{_FAILOVER}::test_new_manager_waits_for_hosts_before_a_failover",
     ),

@@ -34,7 +34,7 @@ def _report_nodes(context: PlanningContext, reported: frozenset[NodeId]) -> froz
             context.event(Severity.INFO, "node-online", node, f"node {node} is back")
         elif (
             not node_status.online
-            and node_status.seen
+            and node_status.is_tracked
             and away_s >= UNREACHABLE_EVENT_S
             and node not in away
         ):

@@ -21,7 +21,7 @@ class ChangeQueue:
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._later: dict[Hashable, Callable[[], None]] = {}
-        self._has_ended = False
+        self.has_ended = False
 
     async def make(self, change: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Runs a change after all earlier ones and returns its result.
@@ -30,7 +30,7 @@ class ChangeQueue:
         already be stored.
         """
         await self._lock.acquire()
-        if self._has_ended:
+        if self.has_ended:
             self._lock.release()
             raise EndedError("the manager is restarting", hint="try again in a moment")
         task = asyncio.create_task(change(), name="change of the records")
@@ -55,7 +55,7 @@ class ChangeQueue:
 
     async def end(self) -> None:
         """Refuses further changes, and waits for the running one to finish."""
-        self._has_ended = True
+        self.has_ended = True
         async with self._lock:
             pass
 

@@ -68,7 +68,7 @@ class Probes:
     def probe_offline_nodes(self) -> None:
         """Asks other nodes whether they can reach the offline nodes, before these count as dead."""
         for node, status in list(self._node_status.items()):
-            away = node in self._nodes() and not status.online and status.seen
+            away = node in self._nodes() and not status.online and status.is_tracked
             if away and not self.is_probing(node):
                 self._probes[node] = asyncio.create_task(self._probe(node), name=f"probe {node}")
 

@@ -28,16 +28,18 @@ from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
+from vastskyd.manager.early_requests import answer_after_reports
 from vastskyd.manager.event_log import log_event
 from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
 from vastskyd.manager.record_store import RecordStore
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
-from vastskyd.manager.rules.rest import RestJudge, first_report_left_s
+from vastskyd.manager.rules.rest import RestJudge
 from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.free_spaces import FreeSpaces
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses, SharedStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
@@ -84,9 +86,6 @@ _SHORT_PASS_S = 0.001
 # A minimum, because a rounded timeout of zero would make the loop spin.
 _IDLE_MIN_S = 0.01
 _PUSH_TIMEOUT_S = 10.0
-# Hosts connect within this time after the manager's start, if they can.
-_CONNECT_TIME_S = 5.0
-_CONNECT_PAUSE_S = 0.2
 _RULE_PAUSE_S = 60.0
 
 
@@ -102,7 +101,10 @@ class Manager:
         policy: Policy,
         issuer: Issuer,
         watchdog: Watchdog | None = None,
+        *,
+        was_tracked: Callable[[NodeId], bool] = lambda _: False,
     ) -> None:
+        """`was_tracked` selects the nodes whose sessions this host monitored as a follower."""
         self._node = node
         self._store = RecordStore(store, clock)
         self._peers = peers
@@ -144,9 +146,11 @@ class Manager:
         # Increases whenever a view may have changed. It starts at a new value after a restart.
         self._view_revision = int(clock.now_s() * 1000)
         self._knows_all = False
-        self._started_s = clock.monotonic_s()
+        # All hosts restart their services during a change of managers.
+        is_steady = not any(each.new_managers for each in self._state.cluster.values())
         for known in self._state.nodes:
-            self._node_status[known] = NodeStatus(since_s=self._started_s)
+            inherited = is_steady and was_tracked(known)
+            self._node_status[known] = NodeStatus(since_s=clock.monotonic_s(), inherited=inherited)
         self._awaited = set(self._state.nodes)
         self._revision = 0
         self._passes, self._passes_s = 0, 0.0
@@ -277,9 +281,8 @@ class Manager:
 
     def _end_first_wait(self) -> None:
         """Queues the volumes of hosts whose first report is overdue."""
-        context = self._context()
-        for node in [each for each in self._awaited if not first_report_left_s(context, each)]:
-            self._awaited.discard(node)
+        before, self._awaited = self._awaited, set(awaited_hosts(self._context()))
+        for node in sorted((before - self._awaited) & self._state.nodes.keys()):
             if not self._node_status[node].seen:
                 self._pending.add_node(self._state, node)
 
@@ -327,10 +330,11 @@ class Manager:
         if self._outdated or self._unaccepted or self._store.error:
             return _TICK_S
         left_s = [self._recheck_s - context.monotonic_s, next_timeout_s(context)]
-        left_s += [first_report_left_s(context, node) for node in self._awaited]
+        if self._awaited:
+            left_s.append(_TICK_S)
         for node in self._state.nodes:
             node_status = self._node_status[node]
-            if node_status.online or not node_status.seen:
+            if node_status.online or not node_status.is_tracked:
                 continue
             if not self._probes.is_probing(node):
                 left_s.append(0.0)
@@ -442,6 +446,9 @@ class Manager:
             node_status = msgspec.structs.replace(
                 node_status, online=up, reached_by=None, since_s=self._clock.monotonic_s()
             )
+        if up and node_status.connected_s is None:
+            node_status = msgspec.structs.replace(node_status, connected_s=node_status.since_s)
+            self._awaited.add(node)
         if up:
             # The node may have been restarted. It gets its whole desired state under a new
             # revision, and reports of older ones no longer count.
@@ -495,10 +502,16 @@ class Manager:
 
     async def execute(self, request: Record) -> Record:
         """Executes any request of ADMIN_REQUESTS."""
+        return await answer_after_reports(request, self._execute, self._is_early, self._clock)
+
+    def _is_early(self) -> bool:
+        return bool(self._awaited) and not (self._changes.has_ended or self._store.error)
+
+    async def _execute(self, request: Record) -> Record:
         try:
             return await self._answer(request)
         except UnreachableError as error:
-            if not self._is_refusal(error) or self._is_connecting():
+            if isinstance(error, EndedError) or self._store.error:
                 raise  # a retry may succeed, here or on the next leader
             raise RefusedError(error.message, hint=error.hint) from error
 
@@ -525,30 +538,10 @@ class Manager:
     async def _execute_change(self, request: requests.ChangeRequest) -> Record:
         if request.dry_run:
             return without_effect(execute(self._context(), self._issuer, request))
-        answer = await self._commit_command(request)
+        answer = await self._change(lambda context: execute(context, self._issuer, request))
         if isinstance(answer, requests.JobStarted):
             return requests.JobStarted(job=with_progress(self._context(), answer.job))
         return answer
-
-    async def _commit_command(self, request: requests.ChangeRequest) -> Record:
-        """Retries refusals right after a start, while hosts are still connecting."""
-        while True:
-            try:
-                return await self._change(lambda context: execute(context, self._issuer, request))
-            except NoSpaceError:
-                if not self._is_connecting():
-                    raise
-            except UnreachableError as error:
-                if not (self._is_refusal(error) and self._is_connecting()):
-                    raise
-            await self._clock.sleep(_CONNECT_PAUSE_S)
-
-    def _is_refusal(self, error: UnreachableError) -> bool:
-        return not (isinstance(error, EndedError) or self._store.error)
-
-    def _is_connecting(self) -> bool:
-        waits = self._clock.monotonic_s() - self._started_s < _CONNECT_TIME_S
-        return waits and not all(self._node_status[node].online for node in self._state.nodes)
 
     async def _change(self, change: Callable[[PlanningContext], T]) -> T:
         return await self._changes.make(partial(self._make_change, change))

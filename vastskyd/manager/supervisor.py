@@ -15,6 +15,7 @@ from vastskyd.manager.service import Manager
 from vastskyd.manager.standby import Standby
 from vastskyd.manager.state.cluster_state import ClusterState, read
 from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.errors import (
@@ -78,6 +79,8 @@ class ManagerSupervisor:
         self._replaced = asyncio.Event()
         self._ended = asyncio.Event()
         self._switching = asyncio.Lock()
+        self._started_s = clock.monotonic_s()
+        self._had_session: set[NodeId] = set()
         self._current: Service = self._next_service()
 
     @property
@@ -119,7 +122,17 @@ class ManagerSupervisor:
             self._policy,
             self._issuer,
             self._watchdog,
+            was_tracked=self._was_tracked,
         )
+
+    def _was_tracked(self, node: NodeId) -> bool:
+        """Returns whether the node would be connected if it were running. Hosts keep sessions with
+        all managers, but this one may have just started, or been cut off itself."""
+        managers = {each.node for each in self._identity.managers}
+        if not self._shares or 2 * len(managers & self._peers.connected()) <= len(managers):
+            return False
+        running_s = self._clock.monotonic_s() - self._started_s
+        return node in self._had_session or running_s >= FIRST_CONTACT_S
 
     def _check(self, store: Store) -> None:
         clusters = read(store.rows("cluster")).cluster
@@ -316,6 +329,7 @@ class ManagerSupervisor:
             self._current.set_policy(policy)
 
     def session_changed(self, node: NodeId, up: bool) -> None:
+        self._had_session.add(node)
         self._current.session_changed(node, up)
 
     def is_member(self, node: NodeId) -> bool:

@@ -18,6 +18,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
+from vastskyd.model.revisions import generation_of
 from vastskyd.model.state.desired_state import (
     HeadDesiredState,
     NodeDesiredState,
@@ -110,6 +111,7 @@ class NodeAgent:
         self._desired: NodeDesiredState | None = None
         self._reported: dict[str, tuple[Any, int]] = {}
         self._life = clock.new_token(_LIFE_DIGITS)
+        self._first_generation: int | None = None
         self._sequence = 0
         self._report_due = _Wakeup()
         self._last_sent: _Content | None = None
@@ -173,6 +175,8 @@ class NodeAgent:
         return inventory
 
     def _accept(self, desired: NodeDesiredState) -> requests.Done:
+        if self._desired is None:
+            self._first_generation = generation_of(desired.revision)
         if self._desired is None or desired.revision > self._desired.revision:
             self._desired = desired
             for wakeup in self._wakeups.values():
@@ -296,6 +300,7 @@ class NodeAgent:
         report = NodeReportedState(
             boot_id=self._kernel.boot_id(),
             life=self._life,
+            first_generation=self._first_generation,
             sequence=self._sequence,
             revision=revision,
             problems=problems,

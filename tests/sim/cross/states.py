@@ -189,6 +189,37 @@ class DiskMissing(State):
         self._fault.close()
 
 
+# --- the manager is new -------------------------------------------------------------------------
+
+
+class ManagerJustRestarted(State):
+    """No host has reported, and one takes several seconds to reconnect."""
+
+    @classmethod
+    def applies(cls, setup: Setup) -> bool:
+        return setup.managers == 1
+
+    async def begin(self) -> None:
+        self.world.kill_daemon("n1")
+        if others := [name for name in self.cluster.heads if name != "n1"]:
+            late, network = self.scenario.rng.choice(others), self.world.network
+            network.cut_control("n1", late)
+            asyncio.get_running_loop().call_later(10, network.heal)
+
+
+class LeaderJustChanged(State):
+    """No host has reported to the new leader, and the former one is still restarting."""
+
+    @classmethod
+    def applies(cls, setup: Setup) -> bool:
+        return setup.managers > 1
+
+    async def begin(self) -> None:
+        shared, former = self.world.shared, self.scenario.other
+        self.world.kill_daemon(former, down_s=6.0)
+        await self.cluster.until("another leads", 30, lambda: shared.leader not in ("", former))
+
+
 # --- no space -----------------------------------------------------------------------------------
 
 
@@ -316,7 +347,7 @@ class ChangingManagers(_Running):
     operation = operations.ChangeManagers
 
     def reason(self, operation: Operation) -> str:
-        return "just connected|unreachable|not online"  # hosts and the manager restart
+        return "unreachable|not online"  # hosts and the manager restart
 
     @classmethod
     def applies(cls, setup: Setup) -> bool:
@@ -355,6 +386,8 @@ STATES: dict[str, type[State]] = {
     "in-maintenance": InMaintenance,
     "off-for-maintenance": OffForMaintenance,
     "disk-missing": DiskMissing,
+    "manager-just-restarted": ManagerJustRestarted,
+    "leader-just-changed": LeaderJustChanged,
     "pool-full": PoolFull,
     "growing": Growing,
     "snapshotting": Snapshotting,

@@ -64,6 +64,7 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
         until_back=request.until_back or request.shutting_down,
         boot_id="" if report is None else report.boot_id,
         life=report.life if report is not None and request.until_back else "",
+        began_offline=report is None and not context.node_status[node.id].online,
         released=is_released(context, node),
         shutting_down=request.shutting_down,
     )

@@ -1,7 +1,12 @@
 """Describes what the jobs that work on backup targets are doing, or waiting for."""
 
-from vastskyd.manager.rules.backup_tasks import blocker, own_volume, possible_heads, rival_on
-from vastskyd.manager.state.absences import awaits_storage_host
+from vastskyd.manager.rules.backup_tasks import (
+    awaits_hosts,
+    blocker,
+    own_volume,
+    possible_heads,
+    rival_on,
+)
 from vastskyd.manager.state.backups import run_status
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pool_growth import stall_note
@@ -23,8 +28,7 @@ _ACTIVITIES = {
 def run_progress(context: PlanningContext, task: BackupTask) -> tuple[int, str]:
     """Returns the progress of a task that has a head."""
     status, work = run_status(context, task), task.work
-    is_found = work.operation is Operation.FIND and status is not None and status.ended
-    if is_found and awaits_storage_host(context):
+    if status is not None and status.ended and awaits_hosts(context, task):
         return 0, "waiting for storage hosts to reconnect"
     activity = f"{_ACTIVITIES.get(work.operation, 'reading from')} {work.target}"
     if status is not None and status.message and not status.ended:

@@ -4,6 +4,7 @@ import msgspec
 
 from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.first_reports import absence_limit_s
 from vastskyd.manager.state.leg_status import has_rebooted, volume_status
 from vastskyd.manager.state.uses import after_fencing, staying_users
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -23,8 +24,6 @@ from vastskyd.model.times import format_duration
 
 _EXPORT_KEY_DIGITS = 32
 _WITHOUT_SECRET_NQN = ("", "0.3.0")
-# After the manager starts, nodes have this much time to connect to it.
-FIRST_CONTACT_S = 30.0
 
 
 def attach_on(
@@ -236,6 +235,4 @@ def failover_delay_s(context: PlanningContext, head: NodeId) -> float:
     known = context.records.nodes.get(head)
     if known is not None and known.lost:
         return 0.0
-    if context.node_status[head].seen:
-        return context.policy.failover_delay_s
-    return max(context.policy.failover_delay_s, FIRST_CONTACT_S)
+    return absence_limit_s(context, head, context.policy.failover_delay_s)

@@ -19,6 +19,7 @@ from vastskyd.manager.state.absences import is_restarting
 from vastskyd.manager.state.backups import has_readers, readers_of
 from vastskyd.manager.state.clones import is_on_source, source_error, source_of
 from vastskyd.manager.state.context import PlanningContext, segment_name
+from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.leg_status import (
     assembly_progress,
     required_segments,
@@ -50,7 +51,7 @@ from vastskyd.model.errors import (
     VastskyError,
     from_code,
 )
-from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, VolumeId
+from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, NodeId, VolumeId
 from vastskyd.model.revisions import revision_after_rebuild
 from vastskyd.model.state.quorum import (
     has_all_writes,
@@ -123,20 +124,19 @@ def _may_still_be_fenced(
     return False
 
 
+def _in_sync_hosts(context: PlanningContext, volume: Volume) -> set[NodeId]:
+    extents = (extent for each in required_segments(volume) for extent in recovery_set(each))
+    return set(filter(None, map(context.node_of, extents)))
+
+
 def _has_restarting_host(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether the host of an in-sync leg has been offline for only a moment, as when its
     daemon or the manager restarts."""
-    nodes = {
-        context.node_of(extent)
-        for each in required_segments(volume)
-        for extent in recovery_set(each)
-    }
     return any(
         is_restarting(context, node)
         and context.monotonic_s - context.node_status[node].since_s
         < context.policy.failover_delay_s
-        for node in nodes
-        if node is not None
+        for node in _in_sync_hosts(context, volume)
     )
 
 
@@ -198,6 +198,8 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
         _fail_late_attach(context, volume, attachment, why)
         return
     if attachment.forced:
+        if _in_sync_hosts(context, volume).intersection(awaited_hosts(context)):
+            return  # their legs would be given up, with writes that the others may lack
         volume = _replace_lost_journals(context, volume, attachment)
     missing = _missing_quorum(context, volume, attachment)
     if missing and awaited_source(context, volume, attachment.epoch):

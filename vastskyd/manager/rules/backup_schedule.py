@@ -50,7 +50,6 @@ def start_due_backups(context: PlanningContext) -> None:
             has_place
             and _is_readable(context, volume, head)
             and backup_in_progress(context, volume_id, target) is None
-            and not _is_starting(context)
             and not context.has_started_enough(volume_id)
         ):
             context.started.add(f"backup of {volume_id}")
@@ -63,12 +62,6 @@ def _is_readable(context: PlanningContext, volume: Volume, head: NodeId) -> bool
     if head:
         return context.node_status[head].online
     return volume.attachment is not None or RepairCheck(context).is_safe_to_attach(volume)
-
-
-def _is_starting(context: PlanningContext) -> bool:
-    """Returns whether a connected host has yet to report which features it supports."""
-    statuses = (context.node_status[node] for node in context.records.nodes)
-    return any(status.online and status.report is None for status in statuses)
 
 
 def _head_of(volume: Volume) -> NodeId:

@@ -8,7 +8,7 @@ other tasks. Opening a target is short, and does not wait for other tasks.
 
 import msgspec
 
-from vastskyd.manager.rules.attachment import FIRST_CONTACT_S, begin_attachment, is_interrupted
+from vastskyd.manager.rules.attachment import begin_attachment, is_interrupted
 from vastskyd.manager.rules.backup_results import fail_task, record_success, release_source
 from vastskyd.manager.rules.backup_snapshots import older_head
 from vastskyd.manager.rules.detached_repair import RepairCheck
@@ -157,7 +157,7 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
     elif task.head is None:
         return
     elif status is not None and status.ended and not status.error_code:
-        if not _awaits_hosts(context, task):
+        if not awaits_hosts(context, task):
             record_success(context, task, status)
     elif task.work.operation in _CHECKS and pending_restore(context, task):
         _requeue(context, msgspec.structs.replace(task, runs=0))
@@ -172,12 +172,10 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
         fail_task(context, task, from_code(status.error_code, message, status.hint))
 
 
-def _awaits_hosts(context: PlanningContext, task: BackupTask) -> bool:
+def awaits_hosts(context: PlanningContext, task: BackupTask) -> bool:
     """Returns whether a restore should not place its volume yet. Without the hosts that are
     reconnecting, it could lack space, or lose its parity or its thin pool."""
-    if task.work.operation is not Operation.FIND or not awaits_storage_host(context):
-        return False
-    return context.job_waited_s(context.records.jobs[task.id], "hosts") < FIRST_CONTACT_S
+    return task.work.operation is Operation.FIND and awaits_storage_host(context)
 
 
 def _await_shutdown(context: PlanningContext, task: BackupTask, head: NodeId) -> None:

@@ -44,7 +44,7 @@ def begin_hand_overs(context: PlanningContext) -> None:
 def continue_hand_over(context: PlanningContext, volume: Volume, old: Attachment) -> None:
     """Attaches the volume on the next head, now that the `old` one has let go of it."""
     target = old.then or old.head
-    if context.node_status[target].seen and not context.node_status[target].online:
+    if context.node_status[target].is_tracked and not context.node_status[target].online:
         message = f"volume {volume.name} was not moved: {target} is unreachable"
         _fail(context, volume, UnreachableError(message))
         is_usable = context.node_status[old.head].online

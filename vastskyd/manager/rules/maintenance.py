@@ -5,7 +5,6 @@ import msgspec
 
 from vastskyd.manager.rules.attachment import begin_detach, next_standby
 from vastskyd.manager.rules.layout_changes import lacks_space_for_change
-from vastskyd.manager.rules.rest import first_report_left_s
 from vastskyd.manager.rules.switch_off import (
     attached_to,
     is_unmirrored,
@@ -14,12 +13,15 @@ from vastskyd.manager.rules.switch_off import (
     ready_message,
     to_copy,
 )
+from vastskyd.manager.rules.transport_changes import paused_change_notes
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.records import AttachmentState, Node, Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.revisions import generation_of
 from vastskyd.model.times import format_duration
 
 
@@ -32,15 +34,14 @@ def follow_maintenance(context: PlanningContext) -> None:
         report = context.node_status[node.id].report
         if context.wall_s >= plan.until_s:
             end_maintenance(context, node, "its time limit has expired")
-        elif plan.until_back and report and not (plan.boot_id or plan.life or plan.shutting_down):
-            # The maintenance began before the node's first report to this manager.
-            known = msgspec.structs.replace(plan, boot_id=report.boot_id, life=report.life)
-            _put(context, node, known)
         elif plan.until_back and online and _has_returned(context, node, plan):
             end_maintenance(context, node, "it is back")
+        elif plan.until_back and report and online and not (plan.life or plan.shutting_down):
+            known = msgspec.structs.replace(plan, boot_id=report.boot_id, life=report.life)
+            _put(context, node, known)
         elif not (online or plan.left or first_report_left_s(context, node.id)):
             _put(context, node, msgspec.structs.replace(plan, left=True))
-        elif online:
+        elif online and (plan.shutting_down or not awaited_hosts(context)):
             _move_volumes(context, node, plan)
             if plan.empty:
                 _move_single_copies(context, node)
@@ -53,8 +54,13 @@ def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bo
     report = context.node_status[node.id].report
     if plan.left or report is None:
         return plan.left
-    is_remote = node.id != context.records.the_cluster().manager
-    return report.boot_id != plan.boot_id or (is_remote and plan.life not in ("", report.life))
+    if plan.life:
+        return report.life != plan.life
+    if plan.shutting_down or plan.boot_id not in ("", report.boot_id):
+        return report.boot_id != plan.boot_id
+    # The maintenance began before the node's first report, or under release 0.3.0.
+    is_new_daemon = report.first_generation == generation_of(report.revision)
+    return is_new_daemon and (plan.began_offline or bool(plan.boot_id))
 
 
 def _end_job(context: PlanningContext, node: Node, plan: Maintenance) -> None:
@@ -146,12 +152,13 @@ def maintenance_note(context: PlanningContext, node: Node) -> str:
 
 
 def maintenance_notes(context: PlanningContext) -> tuple[str, ...]:
-    """Returns a sentence for each node in maintenance that is online. Others are problems."""
+    """Returns a sentence for each node in maintenance that is online (others are problems), and for
+    the work that it pauses."""
     return tuple(
         f"node {node.id} is {maintenance_note(context, node)}"
         for node in context.records.nodes.values()
         if node.maintenance is not None and context.node_status[node.id].online
-    )
+    ) + paused_change_notes(context)
 
 
 def maintenance_progress(context: PlanningContext, job: Job) -> tuple[int, str]:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
-from vastskyd.manager.rules.attachment import FIRST_CONTACT_S, fail_over
+from vastskyd.manager.rules.attachment import fail_over
 from vastskyd.manager.rules.attachment_states import follow_attachments, refuse_detaches
 from vastskyd.manager.rules.backup_schedule import start_due_backups
 from vastskyd.manager.rules.backup_snapshots import delete_backup_snapshots
@@ -41,6 +41,7 @@ from vastskyd.manager.rules.transport_changes import change_transports
 from vastskyd.manager.rules.uses import follow_shared_attach_jobs, follow_uses
 from vastskyd.manager.rules.widening import widen_volumes
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
+from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
 from vastskyd.manager.state.new_segments import extent_bytes
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -64,6 +65,8 @@ def reconcile(context: PlanningContext, skipped: Collection[str] = ()) -> None:
     """Applies the rules, except those in `skipped`, until none changes anything more. Raises
     BrokenRuleError if a rule fails; the caller then starts again without it."""
     rules = [rule for rule in _RULES if rule.__name__ not in skipped]
+    if awaited_hosts(context):
+        rules = [rule for rule in rules if rule not in _RULES_AFTER_FIRST_REPORTS]
     # Only once, because a report may move a leg by a single state. The next change follows when the
     # head reports that it has received this one.
     for rule in _RULES_FOR_REPORTS:
@@ -150,6 +153,14 @@ def _parity_note(context: PlanningContext, volume: Volume) -> str:
     return f": {described(volume)}, {raw} on disks; {some} may fail"
 
 
+# These start work that can wait, and whose result depends on which hosts are available.
+_RULES_AFTER_FIRST_REPORTS: tuple[Callable[[PlanningContext], None], ...] = (
+    make_due_snapshots,
+    start_due_backups,
+    widen_volumes,
+    balance,
+    start_due_scrubs,
+)
 _RULES_FOR_REPORTS: tuple[Callable[[PlanningContext], None], ...] = (
     follow_head,
     follow_layout_changes,

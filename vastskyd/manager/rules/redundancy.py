@@ -8,6 +8,7 @@ import msgspec
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.first_reports import absence_limit_s
 from vastskyd.manager.state.leg_status import head_drops_legs, is_readable, leg_statuses
 from vastskyd.manager.state.sector_sizes import place_replacement
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -312,7 +313,7 @@ def rebuild_delay_s(context: PlanningContext, node: NodeId) -> float:
         return 0.0
     if known is not None and known.maintenance is not None:
         return math.inf
-    return context.policy.rebuild_delay_s
+    return absence_limit_s(context, node, context.policy.rebuild_delay_s)
 
 
 def _disk_has_vanished(context: PlanningContext, extent: ExtentId) -> bool:

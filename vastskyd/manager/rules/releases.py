@@ -11,8 +11,8 @@ def check_reported(context: PlanningContext, nodes: list[NodeId]) -> None:
     report from them yet."""
     if all(context.node_status[node].report is None for node in nodes):
         raise ConflictError(
-            f"{', '.join(nodes)} has just connected, and has not reported its features yet",
-            hint="try again in a moment",
+            f"{', '.join(nodes)} is connected, but has not reported its features yet",
+            hint="try again; if the error persists, run `vastskyctl status --local` there",
         )
 
 

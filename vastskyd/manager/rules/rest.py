@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from vastskyd.manager.rules.attachment import FIRST_CONTACT_S
 from vastskyd.manager.rules.backup_schedule import has_backup_work
 from vastskyd.manager.rules.scrub import is_scrub_due
 from vastskyd.manager.rules.snapshot_schedule import is_snapshot_due
@@ -10,6 +9,7 @@ from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.disk_classes import is_outside_class
+from vastskyd.manager.state.first_reports import first_report_left_s
 from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
 from vastskyd.manager.state.uses import is_working
@@ -38,17 +38,6 @@ _IN_SYNC = LegState.IN_SYNC
 _ONLINE = DiskState.ONLINE
 _READY = ExtentState.READY
 _REPORTED_READY = ExtentCondition.READY
-
-
-def first_report_left_s(context: PlanningContext, node: NodeId) -> float:
-    """Returns the remaining grace period for the host's first report after a manager start; 0 if
-    the host has reported or the period is over.
-    """
-    node_status = context.node_status[node]
-    if node_status.seen:
-        return 0.0
-    patience_s = min(FIRST_CONTACT_S, context.policy.rebuild_delay_s)
-    return max(0.0, node_status.since_s + patience_s - context.monotonic_s)
 
 
 def _changes_cache(volume: Volume) -> bool:

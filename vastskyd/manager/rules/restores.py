@@ -104,8 +104,9 @@ def _check_reports(context: PlanningContext, original: BackedUpVolume) -> None:
     """Raises ConflictError if the volume would lose its thin pool or its layout only because a
     connected host has not reported its features."""
     needs_features = original.thin or original.layout not in ("", *BASIC_LAYOUTS)
-    if needs_features and (unconfirmed := older_hosts(context)):
-        check_reported(context, unconfirmed)
+    statuses = sorted(context.node_status.items()) if needs_features else []
+    if silent := [node for node, status in statuses if status.online and status.report is None]:
+        check_reported(context, silent)
 
 
 def _for_guest(

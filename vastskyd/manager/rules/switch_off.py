@@ -10,15 +10,16 @@ from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.managers import managers_of
 from vastskyd.manager.rules.migration import volumes_without_space
 from vastskyd.manager.rules.redundancy import rebuild_bytes
-from vastskyd.manager.rules.rest import first_report_left_s
 from vastskyd.manager.rules.transport_changes import is_switching
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.geometry import count_domains
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.uses import use_on
 from vastskyd.manager.state.waiting import waiting_for_disks
+from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.records import Leg, LegState, Node, Segment, Volume
@@ -89,32 +90,28 @@ def _awaits_copy(context: PlanningContext, node: Node, volume: Volume, segment: 
 
 def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
     """Yields the reasons why the node cannot be switched off yet."""
+    if awaited := awaited_hosts(context):
+        yield f"waiting for {_names(awaited)} to report"
     for volume in attached_to(context, node):
         if volume.attachment is not None and volume.attachment.then is not None:
             yield f"volume {volume.name} is moving to {volume.attachment.then}"
-    for volume in context.volumes():
-        if (on := volume.attachment) is None:
+    for volume in context.records.volumes.values():  # a pass may have deferred the moving ones
+        if not volume.shared or (on := volume.attachment) is None:
             continue
         if on.head == node.id and volume.move_to is not None:
             why = hand_over_obstacle(context, volume, volume.move_to)
             yield f"volume {volume.name} waits to move to {volume.move_to}{why and f': {why}'}"
         elif volume.moved_from not in (None, on.head) and node.id in (volume.moved_from, on.head):
             yield f"volume {volume.name} is moving to {on.head}"
-        elif volume.shared and on.then == node.id and not on.mending:
+        elif on.then == node.id and not on.mending:
             yield f"volume {volume.name} is moving to {on.then}"
     if plan.empty:
         yield from _remaining_data(context, node)
+    yield from _reconnecting_legs(context, node, plan)
     if plan.forced:
         return
     yield from _missing_copies(context, node, plan)
     cluster = context.records.the_cluster()
-    if not cluster.managers and cluster.manager == node.id:
-        heads = (head for head, used in context.records.indexes.attached_on.items() if used)
-        if awaited := [head for head in heads if first_report_left_s(context, head)]:
-            yield f"waiting for {_names(awaited)} to report"
-        volumes = context.records.volumes.values()
-        if names := [volume.name for volume in volumes if is_switching(context, volume)]:
-            yield f"waiting for the legs of {_names(names)} to reconnect"
     if cluster.new_managers and node.id in (*managers_of(cluster), *cluster.new_managers):
         yield "waiting for the change of managers to end"
     elif missing := _missing_managers(context, node):
@@ -122,6 +119,18 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
             f"waiting for manager {', '.join(missing)}, which is unreachable or in maintenance:"
             f" without {node.id} the managers would have no majority"
         )
+
+
+def _reconnecting_legs(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
+    """A leg needs the manager to change its transport. If forced, the wait has a time limit."""
+    if managers_of(context.records.the_cluster()) != (node.id,):
+        return
+    jobs = context.running_jobs(JobKind.MAINTAIN, subject=node.id) if plan.forced else []
+    if any(context.job_waited_s(job, "legs") >= context.policy.attach_timeout_s for job in jobs):
+        return
+    volumes = context.records.volumes.values()
+    if names := [volume.name for volume in volumes if is_switching(context, volume)]:
+        yield f"waiting for the legs of {_names(names)} to reconnect"
 
 
 def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:

@@ -36,6 +36,20 @@ def _is_paused(context: PlanningContext) -> bool:
     return node is not None and node.maintenance is not None
 
 
+def paused_change_notes(context: PlanningContext) -> tuple[str, ...]:
+    """Returns a sentence for `status` if transport changes wait for the end of a maintenance."""
+    volumes = context.volumes_to_show() if _is_paused(context) else []
+    names = sorted(each.name for each in volumes if each.attachment and _late_legs(context, each))
+    if not names:
+        return ()
+    more = f" and {len(names) - 1} more" if names[1:] else ""
+    note = (
+        f"the transport change of volume {names[0]}{more} is paused while the only manager,"
+        f" {context.records.the_cluster().manager}, is in maintenance"
+    )
+    return (note,)
+
+
 def is_switching(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether the volume's head has yet to connect a leg over its new transport."""
     if volume.attachment is None:

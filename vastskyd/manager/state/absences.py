@@ -1,6 +1,7 @@
 """Finds the storage hosts that take no new extents now, and names them in refusals."""
 
-from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
+from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, absence_limit_s, awaited_hosts
 from vastskyd.manager.state.placement import FreeSpace
 from vastskyd.manager.state.shortage import join_names
 from vastskyd.model.cluster.jobs import JobKind
@@ -31,7 +32,7 @@ def is_down(context: PlanningContext, node: NodeId) -> bool:
     status, known = context.node_status[node], context.records.nodes[node]
     if status.online:
         return False
-    delay_s = context.policy.failover_delay_s if status.seen else DEAD_S
+    delay_s = absence_limit_s(context, node, context.policy.failover_delay_s)
     return known.lost or context.monotonic_s - status.since_s >= delay_s
 
 
@@ -43,9 +44,10 @@ def is_restarting(context: PlanningContext, node: NodeId) -> bool:
 
 def awaits_storage_host(context: PlanningContext) -> bool:
     """Returns whether a lack of space may end within seconds, as after a restart of the manager."""
-    statuses = context.node_status
-    return any(is_restarting(context, node) for node in absent_nodes(context)) or any(
-        statuses[node].online and statuses[node].report is None for node in context.records.nodes
+    return bool(awaited_hosts(context)) or any(
+        is_restarting(context, node)
+        and context.monotonic_s - context.node_status[node].since_s < FIRST_CONTACT_S
+        for node in absent_nodes(context)
     )
 
 

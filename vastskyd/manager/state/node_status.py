@@ -55,11 +55,16 @@ class NodeStatus(msgspec.Struct, frozen=True):
     that can reach this one while the manager cannot. `sent_revision` is the revision of the latest
     desired state, and `session_revision` of the session's first. The reported disks, extents,
     volumes and uses are moved from `report` to the last four fields.
+
+    `connected_s` is the time of the first session. `inherited` means that the manager's host
+    monitored the node's session as a follower.
     """
 
     online: bool = False
     seen: bool = False
+    inherited: bool = False
     since_s: float = 0.0
+    connected_s: float | None = None
     reached_by: NodeId | None = None
     report: NodeReportedState | None = None
     sent_revision: int = 0
@@ -237,6 +242,11 @@ class NodeStatus(msgspec.Struct, frozen=True):
             and self.report is not None
             and self.report.revision == self.sent_revision > 0
         )
+
+    @property
+    def is_tracked(self) -> bool:
+        """Whether being offline means more than that the node has yet to find this manager."""
+        return self.seen or self.inherited
 
     def unreachable_s(self, now_s: float) -> float:
         """Returns for how long neither the manager nor another node has reached the node."""

@@ -10,7 +10,12 @@ from vastskyd.model.record import PointInTime, SparseRecord
 class Maintenance(SparseRecord):
     """While a node has this record, its copies are not rebuilt elsewhere."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"released": 2, "shutting_down": 2, "life": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "released": 2,
+        "shutting_down": 2,
+        "life": 2,
+        "began_offline": 3,
+    }
 
     until_s: PointInTime
     """When the maintenance expires."""
@@ -32,4 +37,6 @@ class Maintenance(SparseRecord):
     shutting_down: bool = False
     """The node's vastskyd is about to stop, and could not complete a hand-over."""
     life: str = ""
-    """With `until_back`, the `life` that the node reported before the maintenance."""
+    """With `until_back`, the id of the run of the node's vastskyd when the maintenance began."""
+    began_offline: bool = False
+    """The node had yet to connect to a new manager when the maintenance began."""

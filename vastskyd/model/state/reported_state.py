@@ -355,6 +355,7 @@ class NodeReportedState(SparseRecord):
         "knows_backups": 2,
         "shared_volumes": 2,
         "write_back": 2,
+        "first_generation": 3,
     }
 
     boot_id: str
@@ -372,6 +373,8 @@ class NodeReportedState(SparseRecord):
     """Descriptions of the node's own current problems."""
     version: str = ""
     """The version of vastskyd."""
+    first_generation: int | None = None
+    """The manager generation of the first desired state that this daemon received."""
     transports: tuple[str, ...] = (Transport.NBD,)
     """The transports that the node supports as a head. Later releases may add others."""
     targets: tuple[str, ...] = (Transport.NBD,)
