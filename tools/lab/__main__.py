@@ -27,7 +27,7 @@ Arguments = argparse.Namespace
 
 def do_up(arguments: Arguments) -> int:
     """Bring a lab up."""
-    server.start(arguments.name, arguments.hosts, arguments.memory, arguments.deb)
+    server.start(arguments.name, arguments.hosts, arguments.memory, arguments.deb, arguments.kernel)
     return do_list(arguments)
 
 
@@ -44,7 +44,7 @@ def do_prepare(_arguments: Arguments) -> int:
 
 def do_hold(arguments: Arguments) -> int:
     """Hold a lab in this process (what `up` starts)."""
-    server.hold(arguments.name, arguments.hosts, arguments.memory, arguments.deb)
+    server.hold(arguments.name, arguments.hosts, arguments.memory, arguments.deb, arguments.kernel)
     return 0
 
 
@@ -260,6 +260,13 @@ def parser() -> argparse.ArgumentParser:
         )
         made.add_argument(
             "--deb", type=Path, nargs="+", action="extend", default=[], help="install"
+        )
+        made.add_argument(
+            "--kernel",
+            action="append",
+            default=[],
+            metavar="[HOST=]KERNEL",
+            help="stable (the default), backports, or a version in the backports such as 6.18.15",
         )
     command("check", do_check, "check this machine, and install the programs that the lab needs")
     command("prepare", do_prepare, "build the guest image and the template")

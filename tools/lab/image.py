@@ -19,6 +19,7 @@ from .host import (
     run_host,
     write_json,
 )
+from .kernels import DEFAULT_KERNEL, STABLE, ensure_kernel, replace_kernel
 
 ROOT_MIB = 2048
 INITRD_MODULES = ["failover", "net_failover", "virtio_net", "virtio_blk"]
@@ -104,11 +105,13 @@ def make_initrd(root: Path, release: str) -> bytes:
     return b"".join(cpio_entry(i, *entry) for i, entry in enumerate(entries, 1))
 
 
-def copy_root(base: Path, work: Path) -> str:
+def copy_root(base: Path, work: Path, other_kernel: Path | None = None) -> str:
     """A copy of the unpacked root to change, and beside it the kernel and the initrd that boot it;
     gives the kernel's release."""
     root = work / "root"
     run_host(["cp", "-a", "--reflink=auto", base, root], BUILD_LIMIT_S)
+    if other_kernel is not None:
+        replace_kernel(root, other_kernel)
     (kernel,) = (root / "boot").glob("vmlinuz-*")
     release = kernel.name.removeprefix("vmlinuz-")
     guestroot.unpack_modules(root, release)
@@ -135,24 +138,26 @@ def make_disk(root: Path, disk: Path) -> None:
     shutil.rmtree(root)
 
 
-def build_golden(base: Path, work: Path) -> None:
+def build_golden(base: Path, work: Path, other_kernel: Path | None) -> None:
     """Make the golden disk, the kernel and the initrd out of the unpacked root."""
-    release = copy_root(base, work)
+    release = copy_root(base, work, other_kernel)
     guestroot.add_lab_files(work / "root")
     make_disk(work / "root", work / "golden.ext4")
     write_json(work / "image.json", {"release": release})
 
 
-def ensure_image(more: Sequence[str] = ()) -> Image:
+def ensure_image(more: Sequence[str] = (), kernel: str = DEFAULT_KERNEL) -> Image:
     """Returns the image with these additional Debian packages, and builds it if necessary."""
     here = Path(__file__).parent
-    key = digest(root_key(more), here / "agent.py", here / "guestroot.py", here / "image.py")
+    other_kernel = None if kernel == STABLE else ensure_kernel(kernel)
+    sources = here / "agent.py", here / "guestroot.py", here / "image.py"
+    key = digest(root_key(more), str(other_kernel), *sources)
     root = ensure_root(more)
     golden = build_once(
         "golden",
         key,
         "building the guest image (about 15 s, once)",
-        lambda work: build_golden(root, work),
+        lambda work: build_golden(root, work, other_kernel),
     )
     release = str(read_json(golden / "image.json")["release"])
     return Image(key, golden / "vmlinux", golden / "initrd", golden / "golden.ext4", release)

@@ -19,6 +19,7 @@ from .emulator import Machine
 from .guest import Guest, Result
 from .host import LabError, labs_dir, read_json, say, write_json
 from .installed import ensure_installed
+from .kernels import DEFAULT_KERNEL
 from .network import Segments, namespace_name
 from .template import DEFAULT_MEMORY_MIB, Template, copy_of, ensure_template, restore
 
@@ -63,14 +64,20 @@ class Lab:
     """Several guests; use as a context manager, or call up and down."""
 
     def __init__(
-        self, name: str = "", memory_mib: int = DEFAULT_MEMORY_MIB, packages: Sequence[str] = ()
+        self,
+        name: str = "",
+        memory_mib: int = DEFAULT_MEMORY_MIB,
+        packages: Sequence[str] = (),
+        kernels: Mapping[str, str] | None = None,
     ) -> None:
-        """Additional Debian `packages` get an image of their own."""
+        """Additional Debian `packages` get an image of their own. `kernels` names the kernels of the
+        hosts that do not run the default one."""
         self.name = name or f"{os.getpid()}-{next(NUMBERS)}"
         if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,40}", self.name):
             raise LabError(f"lab name {self.name!r}: use letters, digits, dots and dashes")
         self.memory_mib = memory_mib
         self.packages = packages
+        self.kernels = kernels or {}
         self.folder = labs_dir() / self.name
         self.segments = Segments(namespace_name(self.name))
         self.guests: dict[str, Guest] = {}
@@ -107,15 +114,19 @@ class Lab:
         wanted = dict(hosts) if isinstance(hosts, Mapping) else dict.fromkeys(hosts, ())
         if not 0 < len(wanted) <= MAX_GUESTS:
             raise LabError(f"a lab must have 1 to {MAX_GUESTS} hosts, not {len(wanted)}")
-        template = ensure_installed(ensure_template(self.memory_mib, self.packages), debs)
+        kernels = {name: self.kernels.get(name, DEFAULT_KERNEL) for name in wanted}
+        templates = {
+            kernel: ensure_installed(ensure_template(self.memory_mib, self.packages, kernel), debs)
+            for kernel in set(kernels.values())
+        }
         sweep()
         begun = time.monotonic()
         self._claim()
         try:
             self.segments.up(len(wanted))
             for number, name in enumerate(wanted):
-                self._add(name, number, wanted[name], template)
-            self.each(lambda guest: self._restore(guest, template, prepare))
+                self._add(name, number, wanted[name], templates[kernels[name]])
+            self.each(lambda guest: self._restore(guest, templates[kernels[guest.name]], prepare))
         except BaseException:
             self.down()
             raise

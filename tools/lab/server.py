@@ -43,6 +43,17 @@ def parse_hosts(text: str) -> dict[str, list[Disk]]:
     return hosts
 
 
+def parse_kernels(options: Sequence[str], hosts: str) -> dict[str, str]:
+    """Returns the kernel of each host for options such as `backports` and `head2=6.18.15`."""
+    names, kernels = parse_hosts(hosts), {}
+    for option in sorted(options, key=lambda each: "=" in each):
+        name, _, kernel = option.rpartition("=")
+        if name and name not in names:
+            raise LabError(f"--kernel {option}: there is no host {name}")
+        kernels |= dict.fromkeys([name] if name else names, kernel)
+    return kernels
+
+
 class Server:
     """Takes orders for one lab."""
 
@@ -172,9 +183,11 @@ def ask(name: str, order: Mapping[str, Any]) -> Message:
     return reply
 
 
-def hold(name: str, hosts: str, memory_mib: int, debs: Sequence[Path]) -> None:
+def hold(
+    name: str, hosts: str, memory_mib: int, debs: Sequence[Path], kernels: Sequence[str]
+) -> None:
     """Bring a lab up and hold it until it is taken down: the process in the background."""
-    lab = Lab(name, memory_mib)
+    lab = Lab(name, memory_mib, kernels=parse_kernels(kernels, hosts))
 
     def end(_number: int, _frame: object) -> None:
         raise SystemExit(0)
@@ -190,10 +203,13 @@ def hold(name: str, hosts: str, memory_mib: int, debs: Sequence[Path]) -> None:
         lab.down()
 
 
-def start(name: str, hosts: str, memory_mib: int, debs: Sequence[Path]) -> None:
+def start(
+    name: str, hosts: str, memory_mib: int, debs: Sequence[Path], kernels: Sequence[str]
+) -> None:
     """Start the process that holds a lab and wait until the lab is ready."""
-    parse_hosts(hosts)
+    parse_kernels(kernels, hosts)
     command = ["tools.lab", "hold", "--name", name, "--hosts", hosts, "--memory", str(memory_mib)]
+    command += [f"--kernel={each}" for each in kernels]
     detach(name, [*command, *(f"--deb={deb.resolve()}" for deb in debs)])
 
 

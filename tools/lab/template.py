@@ -15,6 +15,7 @@ from .emulator import Emulator, Machine, choose_accel, command_line, ensure_emul
 from .guest import Guest
 from .host import LabError, build_once, cache_dir, digest, require_host, run_host
 from .image import Image, ensure_image
+from .kernels import DEFAULT_KERNEL
 from .lines import Monitor
 from .network import Segments
 from .preflight import check_machine
@@ -130,13 +131,15 @@ def build(work: Path, template: Template) -> None:
         guest.run(WARM, timeout_s=300)
 
 
-def ensure_template(memory_mib: int = DEFAULT_MEMORY_MIB, more: Sequence[str] = ()) -> Template:
-    """Returns the template with this memory and these additional packages, built if necessary."""
+def ensure_template(
+    memory_mib: int = DEFAULT_MEMORY_MIB, more: Sequence[str] = (), kernel: str = DEFAULT_KERNEL
+) -> Template:
+    """Returns the template with this memory, kernel and additional packages, built if necessary."""
     check_machine()
     require_host()
     with ThreadPoolExecutor() as pool:
         unpacking = pool.submit(ensure_emulator)
-        image, emulator = ensure_image(more), unpacking.result()
+        image, emulator = ensure_image(more, kernel), unpacking.result()
     accel = choose_accel(emulator, image)
     key = template_key(emulator, image, accel, memory_mib)
     template = Template(key, image, emulator, accel, memory_mib, cache_dir() / f"template-{key}")

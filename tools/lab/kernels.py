@@ -1,0 +1,54 @@
+"""Provides kernels from Debian's backports for the guests."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import time
+from pathlib import Path
+
+from .guestroot import MIRROR, SUITE
+from .host import BUILD_LIMIT_S, LabError, build_once, digest, require_host, run_host
+
+STABLE, BACKPORTS = "stable", "backports"
+DEFAULT_KERNEL = os.environ.get("VASTSKY_LAB_KERNEL") or STABLE
+
+
+def package_of(kernel: str) -> str:
+    """Returns apt's name of the newest kernel of the backports, or of a version there."""
+    if kernel == BACKPORTS:
+        return f"linux-image-cloud-amd64/{SUITE}-backports"
+    if not re.fullmatch(r"\d+\.\d+\.\d+", kernel):
+        raise LabError(f"kernel {kernel!r}: use {STABLE}, {BACKPORTS} or a version such as 6.18.15")
+    return f"linux-image-{kernel}+deb13-cloud-amd64/{SUITE}-backports"
+
+
+def ensure_kernel(kernel: str) -> Path:
+    """Returns a folder with `vmlinuz` and `modules`. The newest kernel is looked up monthly."""
+    package = package_of(kernel)
+    key = digest(package, time.strftime("%Y-%m") if kernel == BACKPORTS else "")
+    text = f"downloading {package} (about 30 s, once)"
+    return build_once("kernel", key, text, lambda work: _download(work, package))
+
+
+def _download(work: Path, package: str) -> None:
+    require_host()
+    tree = work / "tree"
+    sources = [f"deb {MIRROR} {suite} main" for suite in (SUITE, f"{SUITE}-backports")]
+    extract = ["mmdebstrap", "--variant=extract", f"--include={package}"]
+    run_host([*extract, SUITE, tree, *sources], BUILD_LIMIT_S)
+    # It is in /boot or, in newer packages, beside the modules.
+    next(path for path in tree.rglob("vmlinuz*") if not path.is_symlink()).rename(work / "vmlinuz")
+    (tree / "usr/lib/modules").rename(work / "modules")
+    shutil.rmtree(tree)
+
+
+def replace_kernel(root: Path, kernel: Path) -> None:
+    """Installs a folder of `ensure_kernel` instead of the root file system's own kernel."""
+    (release,) = (kernel / "modules").iterdir()
+    (old,) = (root / "boot").glob("vmlinuz-*")
+    old.unlink()
+    shutil.copy(kernel / "vmlinuz", root / f"boot/vmlinuz-{release.name}")
+    shutil.rmtree(root / "usr/lib/modules")
+    shutil.copytree(kernel / "modules", root / "usr/lib/modules", symlinks=True)
