@@ -442,6 +442,7 @@ class EnrolledDisks:
             aliases=block.aliases,
             sector_bytes=block.sector_bytes,
             disk_class=enrolled.description.disk_class or _proposed_class(block),
+            integrity=block.integrity,
         )
 
     def candidates(self) -> tuple[CandidateStatus, ...]:

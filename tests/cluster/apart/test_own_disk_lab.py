@@ -13,6 +13,10 @@ pytestmark = pytest.mark.lab
 
 OTHERS = ("store1", "store2")
 DISK = "nvme0"
+# Format NVM, with 8 bytes of metadata and protection type 1, through NVME_IOCTL_ADMIN_CMD.
+FORMAT_PROTECTED = """python3 -c 'import fcntl, struct, sys
+command = struct.pack("<B3xI32xI28x", 0x80, 1, 1 | 1 << 5)
+sys.exit(fcntl.ioctl(open("/dev/nvme0n1"), 0xC0484E41, bytearray(command)))'"""
 
 
 def start(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
@@ -48,3 +52,20 @@ def test_the_own_disk_of_a_head_is_pulled(lab_template: None, debs: tuple[Path, 
             cluster.healthy("own")
             eventually("the copies elsewhere are not read", lambda: left_out() == 2, 60)
             writer.verify()
+
+
+def test_own_disk_with_protection_information(lab_template, debs):
+    with Lab() as lab:
+        hosts = Hosts(lab, heads=(MANAGER,), stores=OTHERS[:1])
+        lab.up({name: [Disk(DISK, 96 * MIB)] for name in (MANAGER, OTHERS[0])}, debs, hosts.prepare)
+        cluster, head = Cluster(lab, hosts), lab[MANAGER]
+        head.run(FORMAT_PROTECTED)
+        profile = "grep T10-DIF /sys/block/nvme0n1/integrity/format"
+        eventually("the disk has a profile", lambda: head.run(profile), 30)
+        unite(hosts, DISK)
+        with cluster.new_volume("own", 16, MANAGER) as device:
+            writer = Writer(head, device, "own").begin()
+            writer.goes_on(10)
+            writer.end()
+            writer.verify()
+            cluster.healthy("own")

@@ -29,6 +29,7 @@ def follow_disks(context: PlanningContext) -> None:
                     area_end_bytes=status.area_end_bytes,
                     drive=status.drive,
                     file=status.file,
+                    integrity=status.integrity,
                     sector_bytes=status.sector_bytes,
                     disk_class=disk.disk_class or status.disk_class,
                     wipe=False,
@@ -107,6 +108,7 @@ def _with_path(disk: Disk, status: DiskStatus) -> Disk:
         path=status.path,
         drive=status.drive,
         file=status.file,
+        integrity=status.integrity,
         sector_bytes=status.sector_bytes or disk.sector_bytes,
         disk_class=disk.disk_class or status.disk_class,
     )

@@ -46,6 +46,7 @@ class DiskStatus(SparseRecord):
         "zeroing_error": 2,
         "zeroed_end_bytes": 2,
         "disk_class": 2,
+        "integrity": 3,
     }
 
     id: DiskId
@@ -79,6 +80,8 @@ class DiskStatus(SparseRecord):
     """
     disk_class: str = ""
     """The class in the disk's metadata, or else the one that its host proposes."""
+    integrity: bool = False
+    """Its sectors carry protection information or other metadata."""
 
 
 class DiskClaim(SparseRecord):
