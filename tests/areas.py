@@ -24,7 +24,8 @@ class Area(NamedTuple):
 AREAS = {
     "md": Area(
         "kernel/md/ ports/md.py raid1.py array_legs.py scrub resync redundancy.py",
-        "kernel[md] /test_scrub_ /test_resync_ /test_own_disk_ /test_matrix_storage_",
+        "kernel[md] /test_scrub_ /test_resync_ /test_own_disk_ /test_matrix_storage_"
+        " /test_mixed_kernels_",
     ),
     "caches": Area(
         "caches.py cache_views.py write_cache.py lost_writes.py connections.py leg_monitor.py",

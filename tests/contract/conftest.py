@@ -43,6 +43,7 @@ _REAL_ONLY = [
     "test_kernel_targets.py",
     "test_late_writes.py",
     "test_md_bad_blocks.py",
+    "test_md_portable.py",
     "test_md_windows.py",
     "test_served_volumes.py",
     "test_slow_disk.py",

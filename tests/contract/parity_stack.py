@@ -132,9 +132,12 @@ class ParityStack:
         for step in (Leg.hold, Leg.refuse):
             for leg in legs:
                 await step(leg)
+        await self.restart_journal()
+
+    async def restart_journal(self) -> None:
         await self.stop(self.array)
         await self.stop(self.journal)
-        for leg in legs:
+        for leg in (*self.legs, *self.journal_legs):
             await leg.map()
         self.journal = await self.md.assemble(JOURNAL_UUID, "v-5003", devices(self.journal_legs))
         await self.md.make_writable(self.journal)

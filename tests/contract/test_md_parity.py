@@ -14,6 +14,8 @@ from tests.contract.parity_stack import (
     ParityStack,
     is_settled,
 )
+from tests.contract.test_md import ALL_S
+from tests.contract.test_md import PAUSE_S as CLEAN_S
 from tests.contract.world import World
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.units import MIB
@@ -343,4 +345,23 @@ async def test_a_failed_journal_breaks_the_array_until_it_is_assembled_again(wor
     await stack.md.make_writable(stack.array)
     await stack.finish_sync()
     await stack.write(0)
+    assert await stack.is_intact()
+
+
+async def test_failing_all_legs_ends_a_read_of_a_degraded_array(world: World) -> None:
+    stack = await started(world)
+    await stack.drop(stack.legs[0])
+    await asyncio.sleep(CLEAN_S)  # a superblock write would end the read too
+    legs = (*stack.legs, *stack.journal_legs)
+    for leg in legs:
+        await leg.hold()
+    read = asyncio.ensure_future(world.read(stack.array, 3 * MIB, 4096))
+    for leg in legs:
+        await leg.refuse()
+    await stack.md.fail_all(stack.array)
+    assert (await asyncio.wait([read], timeout=ALL_S))[0]
+    assert isinstance(read.exception(), OSError)
+    assert (await stack.shown()).broken
+    await stack.restart_journal()
+    await stack.assemble(stack.legs[1:])
     assert await stack.is_intact()

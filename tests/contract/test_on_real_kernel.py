@@ -37,7 +37,8 @@ RUNNER = ("pytest", "pytest-asyncio", "pluggy", "iniconfig", "packaging")
 SUITES = {
     "md": (
         "contract/test_md.py",
-        "contract/test_flushes.py contract/test_md_resize.py contract/test_md_bad_blocks.py",
+        "contract/test_flushes.py contract/test_md_resize.py contract/test_md_bad_blocks.py"
+        " contract/test_md_portable.py",
     ),
     "parity": ("contract/test_md_parity.py", "contract/test_md_windows.py"),
     "dm": (

@@ -51,7 +51,7 @@ def mdadm(monkeypatch: pytest.MonkeyPatch, config: str) -> Mdadm:
         return None
 
     monkeypatch.setattr(subprocesses, "run", made.run)
-    monkeypatch.setattr(direct_io, "read", lambda *_: bytes(4096))
+    monkeypatch.setattr(direct_io, "read", lambda *_, **__: bytes(4096))
     monkeypatch.setattr(sysfs, "kernel_name", lambda device: Path(device).name)
     monkeypatch.setattr(LinuxMd, "arrays", no_arrays)
     monkeypatch.setattr(LinuxMd, "_member", no_member)

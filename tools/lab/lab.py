@@ -70,8 +70,8 @@ class Lab:
         packages: Sequence[str] = (),
         kernels: Mapping[str, str] | None = None,
     ) -> None:
-        """Additional Debian `packages` get an image of their own. `kernels` names the kernels of the
-        hosts that do not run the default one."""
+        """Additional Debian `packages` get an image of their own. `kernels` names the kernels of
+        the hosts that do not run the default one."""
         self.name = name or f"{os.getpid()}-{next(NUMBERS)}"
         if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,40}", self.name):
             raise LabError(f"lab name {self.name!r}: use letters, digits, dots and dashes")

@@ -181,6 +181,10 @@ class Md(Protocol):
         Raises ConflictError, and leaves the array as it is, if too few legs would be left in sync.
         After any other error the request cannot take effect later."""
 
+    async def fail_all(self, device: str) -> None:
+        """Fails every leg of a parity array, which ends its I/O. All legs, and those of its
+        journal, must have error tables, so that no superblock records it."""
+
     async def remove(self, device: str, leg: str) -> None:
         """Removes a failed leg from the array and releases its device, even if md has already
         detached it."""

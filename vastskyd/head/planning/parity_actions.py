@@ -110,3 +110,13 @@ class ResumeSync(DeviceAction, frozen=True):
 
     async def run(self, kernel: Kernel) -> None:
         await kernel.md.resume_sync(self.array)
+
+
+class FailParityIo(DeviceAction, frozen=True):
+    """Since Linux 7.0, an array without redundancy repeats a failed read until a leg is marked as
+    faulty (drivers/md/raid5.c, raid5_end_read_request)."""
+
+    array: str
+
+    async def run(self, kernel: Kernel) -> None:
+        await kernel.md.fail_all(self.array)

@@ -30,6 +30,7 @@ from vastskyd.head.planning.observed import (
     member_state,
     needed_members,
 )
+from vastskyd.head.planning.parity_actions import FailParityIo
 from vastskyd.head.planning.use_actions import FailBase, FailLink, ReleaseBase
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.ports.md import MdArray, MemberState
@@ -124,6 +125,11 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     released += [EndWriters(seen.dm_name)] if seen is not None else []
     released += [EndWriters(name) for name in observed.clone_sources.get(volume, ())]
     released += [FailLegIo(leg.name) for leg in used if leg not in first]
+    released += [
+        FailParityIo(array.device)
+        for array in observed.parity_arrays(volume).values()
+        if array.running and not (array.read_only or array.broken)
+    ]
     for layout in SEGMENT_LAYOUTS.values():
         released += layout.fail_io(volume, observed)
     released += [FailCopy(copy.name) for copy in copies if copy.status.source]

@@ -28,6 +28,7 @@ from vastskyd.kernel.md import (
     lost_writes,
     mdadm,
     parity,
+    portable,
     scrub,
     windows,
 )
@@ -86,7 +87,7 @@ class LinuxMd:
         missing = ["missing"] * (copies - len(legs))
         # One copy is "an unusual number" to mdadm; a second may be added later.
         unusual = ["--force"] if copies == 1 else []
-        return await self._make(
+        device = await self._make(
             [
                 "--create",
                 "--metadata=1.2",
@@ -106,6 +107,15 @@ class LinuxMd:
             ],
             [*legs, *missing],
         )
+        if not portable.would_store_block_size(device):
+            return device
+        await self.stop(device)
+        await self._rewrite(portable.mark_as_used, legs)
+        return await self.assemble(uuid, name, legs)
+
+    async def _rewrite(self, act: Callable[[tuple[str, ...]], None], legs: tuple[str, ...]) -> None:
+        what = f"update the superblocks of {', '.join(legs)}"
+        await self._calls.call(partial(act, legs), CALL_TIMEOUT_S, what, exclusive_key=what)
 
     async def assemble(self, uuid: str, name: str, legs: tuple[str, ...]) -> str:
         if (have := await self._with_uuid(uuid)) is not None:
@@ -120,6 +130,7 @@ class LinuxMd:
             log.warning("array %s: %s has bad blocks and is left out", name, leg)
         if not all_are:
             log.error("array %s: every leg has bad blocks, so all are used", name)
+        await self._rewrite(portable.clear_block_size, whole)
         how = ["--assemble", f"--uuid={mdadm.uuid(uuid)}", "--readonly", "--run", "--quiet"]
         return await self._make([*how, _NO_LOG] if all_are else how, list(whole))
 
@@ -260,6 +271,7 @@ class LinuxMd:
             await self._start_sync(device, what, partial(parity.add, leg=leg))
             return
         if not fresh and not await self._lacks_blocks(leg):
+            await self._rewrite(portable.clear_block_size, (leg,))
             with mdadm.name_of(device) as name:
                 again = ["mdadm", "--manage", name, "--re-add", leg, _NO_LOG]
                 outcome = await subprocesses.run(again, MDADM_TIMEOUT_S, ok=range(256))
@@ -283,6 +295,11 @@ class LinuxMd:
     async def fail(self, device: str, leg: str) -> None:
         async with self._failing.setdefault(device, asyncio.Lock()):
             await fail_leg.fail(sysfs.kernel_name(device), sysfs.kernel_name(leg))
+
+    async def fail_all(self, device: str) -> None:
+        array = os.path.basename(device)
+        for member in attributes.members_of(array):
+            await fail_leg.fail(array, member, even_last=True)
 
     async def remove(self, device: str, leg: str) -> None:
         array = sysfs.kernel_name(device)

@@ -1,4 +1,4 @@
-"""Fails a leg of an md array, but never one that it cannot do without.
+"""Fails a leg of an md array, by default only one that it can do without.
 
 If md is asked to fail the last in-sync leg, it keeps the leg but breaks the array: every later
 write fails until the array is assembled again (drivers/md/raid1.c, raid1_error; `fail_last_dev`
@@ -35,17 +35,18 @@ raid6) allowed=2;;
 esac
 case $state in
 *faulty*) exit 0;;
-*in_sync*) [ "$missing" -lt $allowed ] || exit {_LAST};;
+*in_sync*) [ "$missing" -lt $allowed ] || [ "$3" ] || exit {_LAST};;
 esac
 # A broken array returns an error although it has failed the member.
 echo faulty > "$1/dev-$2/state" || grep -q faulty "$1/dev-$2/state"
 """
 
 
-async def fail(array: str, member: str) -> None:
+async def fail(array: str, member: str, *, even_last: bool = False) -> None:
     """Fails the leg, if it is still a working member. Both arguments are kernel names. Raises
-    ConflictError if too few would be left in sync."""
+    ConflictError if too few would be left in sync, unless `even_last` is set."""
     command = ["sh", "-c", _SCRIPT, "fail", str(attributes.directory(array)), member]
+    command += ["even-last"] if even_last else []
     loop = asyncio.get_running_loop()
     deadline_s, try_s = loop.time() + TIMEOUT_S, _TRY_S
     while True:

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.md import add_leg, attributes, parity_members, superblock, windows
+from vastskyd.kernel.md import add_leg, attributes, parity_members, portable, superblock, windows
 from vastskyd.kernel.md.superblock import ArrayState
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
@@ -57,6 +57,7 @@ def prepare_members(
     The journal is written first, so that the choice is the same after an interruption.
     """
     _expect_unused((journal, *legs))
+    portable.clear_block_size((journal, *legs))
     blocks = {journal: _read(journal)}
     for leg in legs:
         with contextlib.suppress(VastskyError):

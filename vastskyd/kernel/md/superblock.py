@@ -40,6 +40,7 @@ _DEVICE_UUID = slice(168, 184)
 _OF_THE_LEG = slice(184, 192)
 _CHECKSUM = struct.Struct("<I")
 _CHECKSUM_AT = 216
+_LOGICAL_BLOCK_SIZE = slice(224, 228)
 _ROLES_AT = 256
 _ROLE = struct.Struct("<H")
 # UUID, name, creation time, level, layout, sectors of each leg, sectors of a chunk, slots.
@@ -257,6 +258,15 @@ def with_state(old: bytes, state: ArrayState) -> bytes:
     )
     _MAX_DEV.pack_into(block, _MAX_DEV_AT, len(state.roles))
     struct.pack_into(f"<{len(state.roles)}H", block, _ROLES_AT, *state.roles)
+    return _sealed(block)
+
+
+def without_block_size(old: bytes) -> bytes:
+    """Clears the logical block size of an intact superblock. Returns anything else unchanged."""
+    if details(old) is None or not is_intact(old):
+        return old
+    block = bytearray(old)
+    block[_LOGICAL_BLOCK_SIZE] = bytes(4)
     return _sealed(block)
 
 

@@ -135,6 +135,12 @@ class FakeParityMd(FakeMd):
             self._kernel.blocks.pop(array.name, None)
             raise
 
+    async def fail_all(self, device: str) -> None:
+        async with self._door.step("md.fail_all"):
+            array = self._parity(device)
+            for member in array.in_sync():
+                array.fault(member)
+
     async def resume_sync(self, device: str) -> None:
         async with self._door.step("md.resume_sync"):
             if isinstance(array := self._array(device), ParityArray):
