@@ -47,22 +47,23 @@ const credentials = (store, id, secret) => h("div", { class: "credentials" },
 export function addKey(store) {
     const id = `VS${randomText(BASE32, 18)}`;
     const secret = randomText(HEX, 40);
-    const request = ({ name, read_only, buckets }) =>
-        storeRequest(store, "AddStoreKey", "sss", [name, id, secret], { read_only, buckets: splitList(buckets) });
+    const request = ({ name, read_only, append_only, buckets }) =>
+        storeRequest(store, "AddStoreKey", "sss", [name, id, secret], { read_only, append_only, buckets: splitList(buckets) });
     openDialog({
         title: format(_("Add an access key to object store $0"), store.name),
         button: _("Add"),
-        values: { name: "", buckets: "", read_only: false },
+        values: { name: "", buckets: "", read_only: false, append_only: false },
         fields: () => [
             { name: "name", label: _("Name"), help: _("For example, the name of the key's user.") },
             { name: "buckets", label: _("Buckets (optional)"), help: _("Separated by spaces. Leave it empty for all buckets.") },
             { name: "read_only", label: _("Read only"), kind: "checkbox" },
+            { name: "append_only", label: _("Append only"), kind: "checkbox", help: _("The key cannot destroy a version or change a bucket.") },
         ],
         valid: ({ name }) => name,
         request,
-        command: ({ name, read_only, buckets }) => [
+        command: ({ name, read_only, append_only, buckets }) => [
             "objects", "key", "add", store.name, name || "NAME", ...repeatOption("--bucket", splitList(buckets)),
-            ...(read_only ? ["--read-only"] : []),
+            ...(read_only ? ["--read-only"] : []), ...(append_only ? ["--append-only"] : []),
         ],
         submit: async (values, key) => {
             let failure = null;

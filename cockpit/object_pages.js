@@ -95,7 +95,7 @@ function keysCard(store) {
     const columns = [
         { title: _("Name"), sortBy: key => key.name, cell: key => key.name },
         { title: _("ID"), cell: key => h("code", null, key.key_id) },
-        { title: _("Access"), cell: key => key.read_only ? _("Read only") : _("Read and write") },
+        { title: _("Access"), cell: key => key.append_only ? _("Append only") : key.read_only ? _("Read only") : _("Read and write") },
         { title: _("Buckets"), cell: key => key.buckets.join(", ") || note(_("All")) },
         { title: _("Created"), sortBy: key => key.created, cell: key => time(key.created) },
         {

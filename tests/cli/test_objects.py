@@ -49,6 +49,7 @@ def words(text: str) -> list[str]:
          requests.SetStore(store="media", dns_names=(), index_url=DATABASE)),
         ("set add media 2 G --weight 20 --no-standby",
          requests.AddStoreSet(store="media", size_bytes=2 * GIB, weight=20, standby=())),
+        ("reclaim media", requests.SetStore(store="media", reclaim=True)),
         ("set weight media 1 0", requests.SetStoreWeight(store="media", set_id=1, weight=0)),
         ("set rm media 1", requests.RemoveStoreSet(store="media", set_id=1)),
         ("set remove media 1 --force -y",

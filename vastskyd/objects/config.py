@@ -48,6 +48,8 @@ class StoreOptions(Struct, frozen=True, kw_only=True):
     """How long a request waits for the index or a set before it fails as unavailable."""
     delete_delay_s: float = 3600.0
     """How long the files of a deleted version remain for the reads that are in progress."""
+    reclaim_command: str = "vastsky-objects DIR --reclaim"
+    """What ends that delay, for messages."""
     sweep_age_s: float = 86400.0
     """The age at which a file without a row is swept, which also limits the duration of a PUT."""
     reserve_bytes: int = 64 * 1024 * 1024
@@ -77,6 +79,8 @@ class AccessKey(Struct, frozen=True, forbid_unknown_fields=True):
     read_only: bool = False
     buckets: tuple[str, ...] | None = None
     """The buckets that the key can access; None means all."""
+    append_only: bool = False
+    """The key cannot destroy or change a version, and cannot change a bucket."""
 
     def allows(self, bucket: str) -> bool:
         return self.buckets is None or bucket in self.buckets

@@ -31,6 +31,18 @@ class BucketNotEmptyError(StoreError):
     """The bucket still has versions or delete markers."""
 
 
+class BucketStateError(StoreError):
+    """The change conflicts with the bucket's versioning or Object Lock."""
+
+
+class NoObjectLockError(StoreError):
+    """The request needs a bucket with Object Lock."""
+
+
+class ProtectedError(StoreError):
+    """A lock or an append-only access key forbids the change."""
+
+
 class NoSuchKeyError(StoreError):
     """No version matches. If the match is a delete marker, `marker` describes it."""
 
@@ -69,6 +81,13 @@ class UnavailableError(StoreError):
 
 class CommitUnknownError(UnavailableError):
     """The index did not confirm a commit, so the change may or may not have been applied."""
+
+
+class VanishedError(UnavailableError):
+    """The version was deleted while it was being read."""
+
+    def __init__(self) -> None:
+        super().__init__("The object was deleted while it was being read.")
 
 
 class CorruptError(StoreError):

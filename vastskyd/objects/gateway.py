@@ -60,6 +60,8 @@ async def assemble(options: StoreOptions, index: Database, config: Config) -> As
 
             server = serve_set(own, index.store_id, options.set_listen, options.tls)
             await stack.enter_async_context(server)
+        if options.maintenance and isinstance(index, SqliteDatabase):
+            await stack.enter_async_context(running([("Shrinking", index.shrink, POLL_S)]))
         async with running(_jobs(store), store.problems):
             yield store
 

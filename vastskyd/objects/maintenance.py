@@ -35,6 +35,8 @@ _DRAIN_CONCURRENCY: Final = 4
 
 async def delete_queued(store: Store, local: LocalSet) -> None:
     queued_by_ms = now_ms() - int(store.options.delete_delay_s * 1000)
+    if store.reclaimed_ms <= now_ms():  # A time in the future would turn the delay off.
+        queued_by_ms = max(queued_by_ms, store.reclaimed_ms)
     while names := await store.index.read(files.due, local.id, queued_by_ms, _BATCH):
         await local.delete(names)
         await store.index.write(files.dequeue, local.id, names)
@@ -81,8 +83,7 @@ async def drain(store: Store, local: LocalSet) -> None:
 
 
 async def _move(store: Store, file: File) -> None:
-    rows = await store.index.read(files.of_content, file.content)
-    copies = [row for row in rows if row.number == file.number]
+    copies = await store.index.read(files.of_content, file.content, file.number, file.number)
     if file not in copies:
         return
     racks = store.sets.racks([copy.set_id for copy in copies if copy != file])

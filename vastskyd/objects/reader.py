@@ -4,20 +4,26 @@ import asyncio
 import itertools
 import logging
 import time
-from collections.abc import AsyncGenerator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import aclosing
 from typing import Final, NamedTuple
 
-from vastskyd.objects.errors import CorruptError, InvalidArgumentError, UnavailableError
-from vastskyd.objects.index import files
-from vastskyd.objects.index.database import Database
+from vastskyd.objects.errors import (
+    CorruptError,
+    InvalidArgumentError,
+    NoSuchKeyError,
+    UnavailableError,
+    VanishedError,
+)
+from vastskyd.objects.index import files, part_map, uploads
+from vastskyd.objects.index.database import Database, T
 from vastskyd.objects.index.files import File
 from vastskyd.objects.index.versions import Stored
 from vastskyd.objects.sets.base import CHUNK_BYTES
 from vastskyd.objects.sets.local import LocalSet
 from vastskyd.objects.sets.table import RETRY_S, SetTable
 from vastskyd.objects.threads import abandon
-from vastskyd.objects.values import FileRange
+from vastskyd.objects.values import FileRange, Part
 
 log = logging.getLogger(__name__)
 _SENDFILE_BYTES_MIN: Final = 256 * 1024
@@ -47,43 +53,79 @@ class Reader:
 
     def __init__(self, stored: Stored, index: Database, sets: SetTable) -> None:
         self.info = stored.info
-        self._inline = stored.inline
-        self._content = Content(stored.files, index, sets) if stored.files else None
+        self._stored = stored
+        self._index = index
+        self._sets = sets
 
     def _range(self, start: int, end: int | None) -> tuple[int, int]:
         if start < 0 or (end is not None and end < 0):
             raise InvalidArgumentError("An offset is negative.")
         return start, self.info.size if end is None else min(end, self.info.size)
 
+    async def _locate(self, start: int, end: int) -> "Content":
+        if self._stored.files:
+            return Content(self._stored.files, self._index, self._sets)
+        window = part_map.window(self._stored.part_map, self.info.size, start, end)
+        content = self.info.content
+        rows = await self._index.read(files.of_content, content, window.first, window.last)
+        if sum(files.sizes(rows).values()) != window.end - window.start:
+            await self._parts(0, 1)
+            raise CorruptError("The object's rows in the index are corrupt.")
+        return Content(rows, self._index, self._sets, window.start)
+
+    async def _parts(self, after: int, limit: int) -> list[Part]:
+        try:
+            return await self._index.read(uploads.object_parts, self.info, after, limit)
+        except NoSuchKeyError:
+            raise VanishedError from None
+
+    async def part(self, position: int) -> tuple[int, Part]:
+        """Returns the part that has `position` predecessors, and its offset in the object."""
+        group, skipped = divmod(position, part_map.STEP)
+        offset, number = part_map.entry(self._stored.part_map, group)
+        parts = await self._parts(number - 1, skipped + 1)
+        return offset + sum(each.size for each in parts[:skipped]), parts[skipped]
+
     async def read(self, start: int = 0, end: int | None = None) -> bytes:
         start, end = self._range(start, end)
-        if self._content is None:
-            return self._inline[start:end]
-        return b"".join([chunk async for chunk in self._content.chunks(start, end)])
+        if not self.info.content:
+            return self._stored.inline[start:end]
+        return await (await self._locate(start, end)).read(start, end) if start < end else b""
 
     def chunks(self, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
-        start, end = self._range(start, end)
-        return self._content.chunks(start, end) if self._content else self._slice(start, end)
+        return self._stream(Content.chunks, *self._range(start, end))
 
     def pieces(
         self, start: int = 0, end: int | None = None
     ) -> AsyncGenerator[bytes | FileRange, None]:
-        start, end = self._range(start, end)
-        return self._content.pieces(start, end) if self._content else self._slice(start, end)
+        return self._stream(Content.pieces, *self._range(start, end))
 
-    async def _slice(self, start: int, end: int) -> AsyncGenerator[bytes, None]:
-        if start < end:
-            yield self._inline[start:end]
+    async def _stream(
+        self, method: Callable[["Content", int, int], AsyncGenerator[T, None]], start: int, end: int
+    ) -> AsyncGenerator[T | bytes, None]:
+        if start < end and not self.info.content:
+            yield self._stored.inline[start:end]
+        elif start < end:
+            async with aclosing(method(await self._locate(start, end), start, end)) as stream:
+                async for piece in stream:
+                    yield piece
 
 
 class Content:
-    """A sequence of files, each with one or more copies."""
+    """A sequence of files, each with one or more copies. The first starts at `offset`."""
 
-    def __init__(self, rows: Sequence[File], index: Database, sets: SetTable) -> None:
+    def __init__(
+        self, rows: Sequence[File], index: Database, sets: SetTable, offset: int = 0
+    ) -> None:
         self._id = rows[0].content
+        self._offset = offset
         self._copies = _by_number(rows)
         self._index = index
         self._sets = sets
+
+    async def read(self, start: int, end: int) -> bytes:
+        pieces = [await self._fetch(span, False) for span in self._spans(start, end, False)]
+        return b"".join([piece for piece in pieces if isinstance(piece, bytes)])
 
     async def chunks(self, start: int, end: int) -> AsyncGenerator[bytes, None]:
         async with aclosing(self._stream(start, end, sendfile=False)) as stream:
@@ -106,7 +148,7 @@ class Content:
                     yield FileRange(file, piece.start, piece.end - piece.start)
 
     def _spans(self, start: int, end: int, sendfile: bool) -> Iterator[_Span]:
-        offset = 0
+        offset = self._offset
         for number, copies in list(self._copies.items()):
             position, stop = max(start - offset, 0), min(end - offset, copies[0].size)
             offset += copies[0].size
@@ -169,8 +211,9 @@ class Content:
 
     async def _was_moved(self, number: int, tried: list[File]) -> bool:
         """Reloads the rows, which a drain may have changed."""
-        current = _by_number(await self._index.read(files.of_content, self._id))
+        rows = await self._index.read(files.of_content, self._id, number, max(self._copies))
+        current = _by_number(rows)
         if number not in current or current[number][0].size != tried[0].size:
-            raise UnavailableError("The object was deleted while it was being read.")
+            raise VanishedError
         self._copies.update(current)
         return set(current[number]) != set(tried)

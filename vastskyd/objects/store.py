@@ -5,15 +5,24 @@
 
 A method that returns has made its change durable and visible to all gateways. Besides the errors
 that its docstring names, a method can raise NoSuchBucketError, InvalidArgumentError,
-UnavailableError and, if it writes, NoSpaceError. Cancelling a call is safe; its change is then
-either applied completely or not at all.
+UnavailableError and, if it writes, NoSpaceError and ProtectedError. Cancelling a call is safe; its
+change is then either applied completely or not at all.
 """
 
-from collections.abc import Callable, Sequence
+import copy
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 
+from vastskyd.model.units import format_size
 from vastskyd.objects.config import AccessKey, Config, StoreOptions
-from vastskyd.objects.errors import InvalidArgumentError
-from vastskyd.objects.index import buckets, files, listing, uploads, versions
+from vastskyd.objects.errors import (
+    BucketExistsError,
+    InvalidArgumentError,
+    NoSpaceError,
+    NoSuchBucketError,
+    UnavailableError,
+)
+from vastskyd.objects.index import buckets, files, listing, part_map, protection, uploads, versions
 from vastskyd.objects.index.database import Database
 from vastskyd.objects.reader import Reader
 from vastskyd.objects.sets.table import SetTable
@@ -21,6 +30,7 @@ from vastskyd.objects.values import (
     DEFAULT_SETTINGS,
     LATEST,
     NO_ATTRIBUTES,
+    NULL_VERSION,
     PAGE_ENTRIES_MAX,
     PART_NUMBER_MAX,
     Attributes,
@@ -43,6 +53,8 @@ from vastskyd.objects.values import (
 )
 from vastskyd.objects.writer import Writer
 
+_QUEUED_COUNT_MAX = 10_000
+
 
 class Store:
     def __init__(self, options: StoreOptions, index: Database, sets: SetTable) -> None:
@@ -52,7 +64,10 @@ class Store:
         self.config = Config()
         self.problems: dict[str, str] = {}
         """The background tasks whose last pass has failed, with the reason."""
+        self.reclaimed_ms = 0
+        """Files that were queued for deletion by this time need not wait."""
         self._keys: dict[str, AccessKey] = {}
+        self._append_only = False
 
     def configure(self, config: Config) -> None:
         """Applies a new configuration, or raises ConfigError and keeps the previous one."""
@@ -64,8 +79,25 @@ class Store:
         """Looks up a key in the current configuration file."""
         return self._keys.get(key_id)
 
+    def for_key(self, key: AccessKey | None) -> "Store":
+        """Returns the store for one request, which refuses what an append-only key must not do."""
+        if not (key and key.append_only):
+            return self
+        restricted = copy.copy(self)
+        restricted._append_only = True
+        return restricted
+
+    def _refuse_append_only(self, action: str) -> None:
+        if self._append_only:
+            raise protection.append_only(action)
+
     async def create_bucket(self, name: str, settings: BucketSettings = DEFAULT_SETTINGS) -> Bucket:
         """Raises BucketExistsError. Accepts 1 to 255 of A-Za-z0-9._-; fronts can be stricter."""
+        if self._append_only:  # Clients such as rclone create the bucket before each upload.
+            with suppress(NoSuchBucketError):
+                await self.get_bucket(name)
+                raise BucketExistsError("The bucket exists already.")
+            raise protection.append_only("create a bucket")
         return await self.index.write(buckets.create, name, settings)
 
     async def get_bucket(self, name: str) -> Bucket:
@@ -78,11 +110,13 @@ class Store:
     async def update_bucket(
         self, name: str, change: Callable[[BucketSettings], BucketSettings]
     ) -> Bucket:
-        """Applies `change` atomically. Versioning cannot return to "off"."""
+        """Applies `change` atomically. Versioning cannot return to "off", or leave "locked"."""
+        self._refuse_append_only("change a bucket")
         return await self.index.write(buckets.update, name, change)
 
     async def delete_bucket(self, name: str) -> None:
         """Raises BucketNotEmptyError. Aborts the bucket's incomplete uploads."""
+        self._refuse_append_only("delete a bucket")
         await self.index.write(uploads.delete_bucket, name)
 
     async def put(
@@ -104,13 +138,23 @@ class Store:
         """
         versions.check_names(key, vname)
         settings = (await self.get_bucket(bucket)).settings
+        protection.check_supported(settings, attributes)
         # Deleting needs space in the index too, so inline data must not use it up.
         inline = settings.inline and self.index.has_space(self.options.reserve_bytes)
         async with self._writer(settings, inline=inline) as writer:
             data = await writer.receive(body, hashers, verify)
-            return await self.index.write(
-                versions.put, bucket, key, data, attributes, vname, condition
-            )
+            content = min(data.copies.values(), default="")
+            new = versions.NewVersion(data, attributes, vname, content, 0, self._append_only)
+            return await self.index.write(versions.put, bucket, key, new, condition)
+
+    async def renew(
+        self, bucket: str, old: ObjectInfo, attributes: Attributes, condition: Condition | None
+    ) -> ObjectInfo | None:
+        """Like a `put` of the data of `old`, but reuses its files. Returns None and changes nothing
+        unless that `put` would replace `old`, because a file belongs to only one version."""
+        if self._append_only or old.version_id != NULL_VERSION or not old.content:
+            return None
+        return await self.index.write(versions.renew, bucket, old, attributes, condition)
 
     async def head(self, bucket: str, key: bytes, selector: Selector = LATEST) -> ObjectInfo:
         """Raises NoSuchKeyError, also at a delete marker, or its subclass NoSuchVersionError."""
@@ -126,9 +170,14 @@ class Store:
 
         Data is verified before it is yielded, so get the first chunk before sending the status,
         and abort the connection at a later CorruptError or UnavailableError. Wrap a generator in
-        contextlib.aclosing.
+        contextlib.aclosing. If a version with many parts is deleted before its first chunk, that
+        raises VanishedError.
         """
         stored = await self.index.read(versions.get_with_data, bucket, key, selector)
+        if stored.info.part_count > part_map.STEP and not stored.part_map:  # from release 0.4.0
+            stored = stored._replace(part_map=part_map.build(files.sizes(stored.files)))
+            with suppress(NoSpaceError, UnavailableError):
+                await self.index.write(part_map.save, bucket, stored.info, stored.part_map)
         return Reader(stored, self.index, self.sets)
 
     async def update_attributes(
@@ -137,9 +186,14 @@ class Store:
         key: bytes,
         change: Callable[[Attributes], Attributes],
         selector: Selector = LATEST,
+        *,
+        bypass: bool = False,
     ) -> ObjectInfo:
-        """Changes tags, ACL or metadata atomically, without a new version. Raises like `head`."""
-        return await self.index.write(versions.update_attributes, bucket, key, selector, change)
+        """Changes tags, ACL, metadata or the lock atomically, without a new version. Raises like
+        `head`. `bypass` overrides governance retention."""
+        return await self.index.write(
+            versions.update_attributes, bucket, key, selector, change, bypass, self._append_only
+        )
 
     async def delete(
         self, bucket: str, key: bytes, *, condition: Condition | None = None
@@ -147,14 +201,23 @@ class Store:
         """Deletes a key, which need not exist. Returns the new delete marker, or None if
         versioning is off. Concurrent calls share commits, so use asyncio.gather for a batch."""
         versions.check_names(key)
-        return await self.index.write(versions.delete, bucket, key, condition)
+        return await self.index.write(versions.delete, bucket, key, condition, self._append_only)
 
     async def delete_version(
-        self, bucket: str, key: bytes, selector: Selector, *, condition: Condition | None = None
+        self,
+        bucket: str,
+        key: bytes,
+        selector: Selector,
+        *,
+        condition: Condition | None = None,
+        bypass: bool = False,
     ) -> ObjectInfo | None:
         """Removes one version or delete marker permanently and returns it, or None if nothing
         matches. Here `condition` receives the selected version, even if it is a marker."""
-        return await self.index.write(versions.delete_version, bucket, key, selector, condition)
+        self._refuse_append_only("delete a version")
+        return await self.index.write(
+            versions.delete_version, bucket, key, selector, condition, bypass
+        )
 
     async def list_objects(
         self,
@@ -248,10 +311,12 @@ class Store:
         """Returns the uploaded parts with a number above `after`, in ascending order."""
         return await self.index.read(uploads.list_parts, bucket, key, upload_id, after, limit)
 
-    async def object_parts(self, info: ObjectInfo) -> list[Part]:
+    async def object_parts(
+        self, info: ObjectInfo, *, after: int = 0, limit: int = PART_NUMBER_MAX
+    ) -> list[Part]:
         """Returns the parts of a completed multipart object, or [] for any other object. Raises
         NoSuchKeyError if the version has been deleted since."""
-        return await self.index.read(uploads.object_parts, info)
+        return await self.index.read(uploads.object_parts, info, after, limit)
 
     async def complete_upload(
         self,
@@ -268,7 +333,9 @@ class Store:
         Raises InvalidPartError, InvalidPartOrderError or PartTooSmallError. Repeating the call
         returns the same version, as long as it is the current one.
         """
-        request = uploads.Completion(parts, self.options.part_bytes_min, verify, condition)
+        request = uploads.Completion(
+            parts, self.options.part_bytes_min, verify, condition, self._append_only
+        )
         return await self.index.write(uploads.complete, bucket, key, upload_id, request)
 
     async def abort_upload(self, bucket: str, key: bytes, upload_id: str) -> None:
@@ -288,5 +355,18 @@ class Store:
         query = listing.Query(bucket, prefix, delimiter, after, after_id, limit)
         return await self.index.read(listing.incomplete_uploads, query)
 
-    def _writer(self, settings: BucketSettings, *, inline: bool) -> Writer:
-        return Writer(self.sets, settings.locations or self.options.locations, inline=inline)
+    @asynccontextmanager
+    async def _writer(self, settings: BucketSettings, *, inline: bool) -> AsyncIterator[Writer]:
+        locations = settings.locations or self.options.locations
+        try:
+            async with Writer(self.sets, locations, inline=inline) as writer:
+                yield writer
+        except NoSpaceError as error:
+            if not (queued := await self.index.read(files.queued, _QUEUED_COUNT_MAX)):
+                raise
+            raise NoSpaceError(
+                f"{error} Deleted objects still occupy at least"
+                f" {format_size(sum(each.size for each in queued))} for up to"
+                f" {self.options.delete_delay_s:.0f} s; `{self.options.reclaim_command}` frees"
+                " that space now."
+            ) from error

@@ -19,7 +19,10 @@ PAGE_ENTRIES_MAX: Final = 1000
 # The ID of a version that was written while versioning was not enabled.
 NULL_VERSION: Final = "null"
 
-Versioning = Literal["off", "enabled", "suspended"]
+# "locked" is "enabled" with Object Lock. Release 0.4.0 cannot decode that value, and every write
+# decodes its bucket's settings, so a gateway that would ignore locks cannot change such a bucket.
+Versioning = Literal["off", "enabled", "suspended", "locked"]
+RetentionMode = Literal["GOVERNANCE", "COMPLIANCE"]
 Acl = Literal["private", "public-read"]
 Entry = TypeVar("Entry")
 
@@ -49,6 +52,17 @@ class ExpiryRule(Struct, frozen=True, omit_defaults=True):
     """Removes a delete marker that is a key's only version. `days` does so too, by its age."""
 
 
+class Retention(Struct, frozen=True):
+    mode: RetentionMode
+    until_ms: int
+
+
+class DefaultRetention(Struct, frozen=True, omit_defaults=True):
+    mode: RetentionMode
+    days: int = 0
+    years: int = 0
+
+
 class BucketSettings(Struct, frozen=True, omit_defaults=True):
     versioning: Versioning = "off"
     acl: Acl = "private"
@@ -62,6 +76,12 @@ class BucketSettings(Struct, frozen=True, omit_defaults=True):
     """The number of racks that receive each new file. None means `StoreOptions.locations`."""
     extra: dict[str, str] = {}
     """Further settings of a front, which the store does not interpret."""
+    retention: DefaultRetention | None = None
+    """For new versions that have none of their own."""
+
+    @property
+    def keeps_versions(self) -> bool:
+        return self.versioning in ("enabled", "locked")
 
 
 class Bucket(Struct, frozen=True):
@@ -71,7 +91,7 @@ class Bucket(Struct, frozen=True):
 
 
 class Attributes(Struct, frozen=True, omit_defaults=True):
-    """The mutable properties of a version. The store does not interpret them."""
+    """The mutable properties of a version. The store interprets only its lock."""
 
     headers: dict[str, str] = {}
     """Content-Type and similar headers."""
@@ -80,6 +100,9 @@ class Attributes(Struct, frozen=True, omit_defaults=True):
     tags: dict[str, str] = {}
     acl: Acl = "private"
     owner: str = ""
+    retention: Retention | None = None
+    legal_hold: bool | None = None
+    """None if it has never been set."""
 
 
 class Checksum(Struct, frozen=True, omit_defaults=True):

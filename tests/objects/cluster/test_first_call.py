@@ -32,7 +32,7 @@ def test_the_printed_commands_create_a_bucket(site, tmp_path: Path, capsys) -> N
     site.create()
     store = replace(STORE, endpoint=f"https://127.0.0.1:{site.index.service.s3_port}")
     access = StoreAccess(store=store, key_id=key.id, secret=key.secret)
-    show_access(access, "admin", read_only=False, buckets=())
+    show_access(access, "admin", restricted=False, buckets=())
     _, *commands = capsys.readouterr().out.splitlines()
 
     (tmp_path / "ca").write_text(ca.certificate)

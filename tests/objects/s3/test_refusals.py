@@ -59,7 +59,7 @@ def test_exactly_the_documented_operations_are_implemented(gateway, model, bucke
 
 
 def test_headers_of_unsupported_features_are_never_ignored(gateway, model, bucket):
-    features = re.compile("encryption|object-lock|grant|website|mfa|xxhash|write-offset")
+    features = re.compile("encryption|grant|website|mfa|xxhash|write-offset")
     checked = 0
     for name in ("PutObject", "CopyObject", "CreateMultipartUpload", "CreateBucket", "GetObject"):
         operation = model.operation_model(name)
@@ -68,7 +68,7 @@ def test_headers_of_unsupported_features_are_never_ignored(gateway, model, bucke
             if features.search(header := member.serialization.get("name", "")):
                 assert gateway.request(method, target, headers | {header: "true"}).status == 501
                 checked += 1
-    assert checked > 50
+    assert checked > 40
     assert gateway.request("GET", f"/{bucket}/k").status == 404
 
 

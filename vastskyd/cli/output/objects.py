@@ -122,7 +122,8 @@ def contents(counters: views.StorePartStatistics | None) -> tuple[str, str]:
 def show_keys(found: views.StoreKeyList) -> None:
     rows = [
         (
-            key.name, key.key_id, "read-only" if key.read_only else "read-write",
+            key.name, key.key_id,
+            "append-only" if key.append_only else "read-only" if key.read_only else "read-write",
             ", ".join(key.buckets) or "(all)", format_time(key.created_s),
         )
         for key in found.keys
@@ -138,7 +139,7 @@ def show_started(store: views.StoreView) -> None:
 
 
 def show_access(
-    access: views.StoreAccess, name: str, *, read_only: bool, buckets: tuple[str, ...]
+    access: views.StoreAccess, name: str, *, restricted: bool, buckets: tuple[str, ...]
 ) -> None:
     """Prints commands unwrapped, so that they can be copied."""
     store = access.store
@@ -146,7 +147,7 @@ def show_access(
         say(f"added key {name} with the id {access.key_id} to object store {store.name}")
         return
     bucket = f"s3://{buckets[0] if buckets else 'test'}"
-    first_call = f"ls {bucket}" if buckets else "ls" if read_only else f"mb {bucket}"
+    first_call = f"ls {bucket}" if buckets else "ls" if restricted else f"mb {bucket}"
     say(f"The secret of key {name} is shown only now. To use it with the AWS CLI or an SDK:")
     for command in (
         f"vastskyctl objects ca {store.name} > {store.name}-ca.pem",

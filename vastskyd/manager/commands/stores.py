@@ -9,11 +9,13 @@ from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.commands.service_checks import check_networks, checked_address
 from vastskyd.manager.commands.store_creation import changeable_store, check_locations, checked_url
 from vastskyd.manager.rules.deletion import check_no_clones
+from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.rules.store_certificates import renew_certificate
 from vastskyd.manager.rules.store_removal import begin_deletion, begin_set_deletion, drain_job
 from vastskyd.manager.rules.stores import start_revocation, start_store_job
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import is_stopped
+from vastskyd.manager.state.store_status import is_level_2
 from vastskyd.manager.state.stores import (
     Store,
     find_store,
@@ -65,10 +67,19 @@ def set_store(context: PlanningContext, request: requests.SetStore) -> Job:
                 hint="create another store, and copy the objects with an S3 client",
             )
         changes["index_url"] = checked_url(context, store.id, request.index_url)
+    if request.reclaim:
+        _check_upgraded(context, "reclaiming space")
+        changes["reclaimed_ms"] = int(context.wall_s * 1000)
     changed = put_settings(context, store, **changes)
     if changed != store:
         changed = renew_certificate(context, changed, exact=True)
     return _changed(context, store, changed, "has new settings")
+
+
+def _check_upgraded(context: PlanningContext, what: str) -> None:
+    """An older manager, head or storage host would drop the setting."""
+    if older := [node for node in context.records.nodes if is_level_2(context, node)]:
+        raise older_release(older, what)
 
 
 def _changed(context: PlanningContext, old: Store, new: Store, what: str) -> Job:
@@ -107,11 +118,16 @@ def delete_store(context: PlanningContext, request: requests.DeleteStore) -> Job
 
 def add_key(context: PlanningContext, request: requests.AddStoreKey) -> Job:
     store = changeable_store(context, request.store)
+    if request.append_only:
+        if request.read_only:
+            raise InvalidError("a key is either read-only or append-only")
+        _check_upgraded(context, "an append-only key")
     key = StoreKey(
         name=store_checks.key_name(request.name),
         id=store_checks.key_id(request.key_id),
         secret=store_checks.key_secret(request.secret),
-        read_only=request.read_only,
+        read_only=request.read_only or request.append_only,
+        append_only=request.append_only,
         buckets=store_checks.checked_list(request.buckets, store_checks.bucket_name, "buckets"),
         created_s=context.wall_s,
     )

@@ -62,7 +62,8 @@ def store_view(context: PlanningContext, store: Store) -> views.StoreView:
             views.StoreKeyView(
                 name=key.name,
                 key_id=key.id,
-                read_only=key.read_only,
+                read_only=key.read_only and not key.append_only,
+                append_only=key.append_only,
                 buckets=key.buckets,
                 created_s=key.created_s,
             )

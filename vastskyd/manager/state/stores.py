@@ -161,12 +161,18 @@ def _config(records: ClusterState, store: Store) -> GatewayConfig:
         keys=tuple(map(gateway_key, store.settings.keys)),
         index_host=head_address(records, store.index) if port else "",
         index_port=port,
+        reclaimed_ms=store.settings.reclaimed_ms,
     )
 
 
 def gateway_key(key: StoreKey) -> GatewayKey:
     return GatewayKey(
-        id=key.id, secret=key.secret, name=key.name, read_only=key.read_only, buckets=key.buckets
+        id=key.id,
+        secret=key.secret,
+        name=key.name,
+        read_only=key.read_only,
+        buckets=key.buckets,
+        append_only=key.append_only,
     )
 
 

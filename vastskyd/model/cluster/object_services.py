@@ -1,6 +1,9 @@
 """Defines what a head needs to run one volume of an object store, and what its gateway reports."""
 
-from typing import Final
+from collections.abc import Mapping
+from typing import ClassVar, Final
+
+from msgspec.structs import replace
 
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.record import SparseRecord
@@ -40,12 +43,16 @@ class SetRoute(SparseRecord):
 class GatewayKey(SparseRecord):
     """An S3 access key."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"append_only": 3}
+
     id: str
     secret: str
     name: str = ""
     read_only: bool = False
     buckets: tuple[str, ...] = ()
     """Empty: all buckets."""
+    append_only: bool = False
+    """Overrides `read_only`, as in StoreKey."""
 
     def __repr__(self) -> str:
         return f"GatewayKey({self.id!r})"
@@ -54,11 +61,15 @@ class GatewayKey(SparseRecord):
 class GatewayConfig(SparseRecord):
     """The part of a gateway's settings that changes without a restart."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"reclaimed_ms": 3}
+
     sets: tuple[SetRoute, ...] = ()
     keys: tuple[GatewayKey, ...] = ()
     index_host: str = ""
     """An IP address of the index's head; empty while its volume is detached."""
     index_port: int = 0
+    reclaimed_ms: int = 0
+    """As in StoreSettings."""
 
 
 class Spread(SparseRecord):
@@ -112,6 +123,11 @@ class ObjectService(SparseRecord):
 
     def digest(self) -> str:
         return digest_of(self)
+
+    def at_level_2(self) -> "ObjectService":
+        """Returns what a head of release 0.4.0 decodes."""
+        keys = tuple(replace(key, append_only=False) for key in self.config.keys)
+        return replace(self, config=replace(self.config, keys=keys, reclaimed_ms=0))
 
     def grants(self) -> tuple[str, ...]:
         """Returns a digest of each access key, and of the settings of the SpreadOSD API."""

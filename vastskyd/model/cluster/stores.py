@@ -5,7 +5,8 @@ settings, so that its disks keep them. With an external index, that volume is on
 for the settings and the floating address.
 """
 
-from typing import Final
+from collections.abc import Mapping
+from typing import ClassVar, Final
 
 from vastskyd.model.cluster.object_services import Spread
 from vastskyd.model.ids import VolumeId
@@ -69,6 +70,8 @@ class StoreSet(SparseRecord):
 class StoreKey(SparseRecord):
     """An S3 access key."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"append_only": 3}
+
     name: str
     id: str
     secret: str
@@ -76,6 +79,8 @@ class StoreKey(SparseRecord):
     buckets: tuple[str, ...] = ()
     """Empty for all buckets."""
     created_s: PointInTime = 0.0
+    append_only: bool = False
+    """Overrides `read_only`, which is set too, so that release 0.4.0 lets the key only read."""
 
     def __repr__(self) -> str:
         return f"StoreKey(name={self.name!r}, id={self.id!r})"
@@ -110,6 +115,8 @@ class CertificateOrder(SparseRecord):
 class StoreSettings(SparseRecord):
     """The settings of a store."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"reclaimed_ms": 3}
+
     name: str
     ca: KeyPair
     internal: KeyPair
@@ -128,6 +135,8 @@ class StoreSettings(SparseRecord):
     dns_names: tuple[str, ...] = ()
     spread: Spread | None = None
     deleting: bool = False
+    reclaimed_ms: int = 0
+    """Files that were deleted by this time are freed without the usual delay."""
 
     def __repr__(self) -> str:
         return f"StoreSettings(name={self.name!r}, sets={self.sets!r})"

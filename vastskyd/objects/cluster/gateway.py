@@ -179,6 +179,7 @@ class _Gateway:
     def _configure(self) -> None:
         for store in filter(None, (self._store, self._client_store)):
             store.configure(plan.store_config(self._service.config))
+            store.reclaimed_ms = self._service.config.reclaimed_ms
 
     async def _open_spread(self, stack: AsyncExitStack) -> None:
         if self._service.spread is None or self._store is None or self._client_store is None:

@@ -25,6 +25,7 @@ def store_options(service: ObjectService, volume: Path, tls: TlsFiles) -> StoreO
         set_listen=("", service.port) if service.set_id else None,
         tls=tls,
         locations=service.locations,
+        reclaim_command="vastskyctl objects reclaim STORE",
     )
 
 
@@ -54,7 +55,14 @@ def store_config(config: GatewayConfig) -> Config:
         for each in config.sets
     )
     keys = (
-        AccessKey(key.id, key.secret, key.name, key.read_only, key.buckets or None)
+        AccessKey(
+            key.id,
+            key.secret,
+            key.name,
+            key.read_only and not key.append_only,
+            key.buckets or None,
+            key.append_only,
+        )
         for key in config.keys
     )
     return Config(tuple(sets), tuple(keys))

@@ -4,10 +4,16 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from vastskyd.objects.errors import BucketExistsError, InvalidArgumentError, NoSuchBucketError
+from vastskyd.objects.errors import (
+    BucketExistsError,
+    BucketStateError,
+    CorruptError,
+    InvalidArgumentError,
+    NoSuchBucketError,
+)
 from vastskyd.objects.index import records
 from vastskyd.objects.index.database import Session, now_ms
-from vastskyd.objects.values import Bucket, BucketSettings
+from vastskyd.objects.values import DEFAULT_SETTINGS, Bucket, BucketSettings
 
 BUCKETS_MAX: Final = 10_000
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,255}")
@@ -36,7 +42,15 @@ async def get(session: Session, name: str) -> Bucket:
 
 async def get_all(session: Session) -> list[Bucket]:
     rows = await session.run("SELECT name, created_ms, settings FROM buckets ORDER BY name")
-    return [Bucket(row[0], row[1], records.decode_settings(row[2])) for row in rows]
+    return [Bucket(row[0], row[1], _settings_or_default(row[2])) for row in rows]
+
+
+def _settings_or_default(encoded: bytes) -> BucketSettings:
+    """One damaged row must not hide the other buckets, or stop their expiry."""
+    try:
+        return records.decode_settings(encoded)
+    except CorruptError:
+        return DEFAULT_SETTINGS
 
 
 async def create(session: Session, name: str, settings: BucketSettings) -> Bucket:
@@ -58,6 +72,10 @@ async def update(
 ) -> Bucket:
     bucket = await lock(session, name)
     settings = change(bucket.settings)
+    if bucket.settings.versioning == "locked" != settings.versioning:
+        raise BucketStateError("Versioning cannot be suspended in a bucket with Object Lock.")
+    if settings.versioning == "locked" and not bucket.settings.keeps_versions:
+        raise BucketStateError("Object Lock needs versioning; enable it on the bucket first.")
     if settings.versioning == "off" and bucket.settings.versioning != "off":
         raise InvalidArgumentError("Versioning can be suspended, but not turned off.")
     await session.run("UPDATE buckets SET settings = $2 WHERE name = $1", name, _encode(settings))

@@ -1,7 +1,9 @@
 """Decides and applies expiry by age for one version."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 
+from vastskyd.objects.errors import ProtectedError
 from vastskyd.objects.index import buckets, versions
 from vastskyd.objects.index.database import Session
 from vastskyd.objects.values import ExpiryRule, ObjectInfo, Selector, Upload, expiry_time_ms
@@ -33,7 +35,7 @@ async def expire(session: Session, name: str, seen: ObjectInfo, now_ms: int) -> 
     """Decides again under the lock, because the key or the rules may have changed."""
     bucket = await buckets.lock(session, name, seen.key)
     info = await versions.find(session, name, seen.key, Selector(seen.version_id))
-    if info is None:
+    if info is None or info.attributes is versions.DAMAGED:
         return
     of_key = "FROM versions WHERE bucket = $1 AND key = $2"
     sql = f"SELECT modified_ms {of_key} AND sequence > $3 ORDER BY sequence LIMIT 1"
@@ -42,8 +44,9 @@ async def expire(session: Session, name: str, seen: ObjectInfo, now_ms: int) -> 
     if not is_due(bucket.settings.expiry, info, since_ms, now_ms):
         return
     if not info.is_latest:
-        await versions.remove(session, name, info)
+        with suppress(ProtectedError):  # A later pass removes it, once the lock has ended.
+            await versions.remove(session, bucket, info, now_ms)
     elif not info.is_marker:
         await versions.delete_current(session, bucket, info.key, info)
     elif len(await session.run(f"SELECT 1 {of_key} LIMIT 2", name, info.key)) == 1:
-        await versions.remove(session, name, info)
+        await versions.remove(session, bucket, info, now_ms)

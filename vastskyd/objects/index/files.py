@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from vastskyd.objects.errors import UnavailableError
 from vastskyd.objects.index import sets
-from vastskyd.objects.index.database import INTEGER_MAX, Session, now_ms
+from vastskyd.objects.index.database import INTEGER_MAX, Row, Session, now_ms
 from vastskyd.objects.sets.file_format import created_ms
 from vastskyd.objects.values import Checksum, SetUsage
 
@@ -63,29 +63,54 @@ async def add(session: Session, content: str, number: int, data: Data) -> None:
     await session.run_many("INSERT INTO files VALUES ($1, $2, $3, $4, $5)", rows)
 
 
-async def of_content(session: Session, content: str) -> list[File]:
-    sql = "SELECT set_id, name, content, number, size FROM files WHERE content = $1 ORDER BY number"
-    return [File(*row) for row in await session.run(sql, content)]
+async def of_content(
+    session: Session, content: str, first: int = 0, last: int = INTEGER_MAX
+) -> list[File]:
+    sql = """SELECT set_id, name, content, number, size FROM files
+        WHERE content = $1 AND number BETWEEN $2 AND $3 ORDER BY number"""
+    return [File(*row) for row in await session.run(sql, content, first, last)]
+
+
+def sizes(copies: Sequence[File]) -> dict[int, int]:
+    return {file.number: file.size for file in copies}
 
 
 async def sets_of(session: Session, content: str) -> tuple[int, ...]:
-    return tuple(sorted({file.set_id for file in await of_content(session, content)}))
+    sql = "SELECT DISTINCT set_id FROM files WHERE content = $1"
+    return tuple(sorted(row[0] for row in await session.run(sql, content)))
 
 
 async def release(session: Session, content: str, first: int = 0, last: int = INTEGER_MAX) -> None:
     """Removes the parts `first` to `last` of a content, and queues their files for deletion."""
     where = "WHERE content = $1 AND number BETWEEN $2 AND $3"
     await session.run(f"DELETE FROM parts {where}", content, first, last)
-    sql = f"DELETE FROM files {where} RETURNING set_id, name"
-    await _queue(
-        session, [(row[0], row[1]) for row in await session.run(sql, content, first, last)]
-    )
+    sql = f"DELETE FROM files {where} RETURNING name, set_id, size"
+    await _queue(session, await session.run(sql, content, first, last))
 
 
-async def _queue(session: Session, files: Sequence[tuple[int, str]]) -> None:
+async def _queue(session: Session, files: Sequence[Row]) -> None:
     if files:
-        rows = [(set_id, now_ms(), name) for set_id, name in files]
+        rows = [(set_id, now_ms(), name) for name, set_id, _ in files]
         await session.run_many("INSERT INTO deletions VALUES ($1, $2, $3)", rows)
+        await session.run_many("INSERT INTO deletion_sizes VALUES ($1, $2, $3)", files)
+
+
+async def queued(session: Session, limit: int = INTEGER_MAX) -> list[SetUsage]:
+    """Counts up to `limit` files of the deletion queue. Release 0.4.0 recorded no sizes."""
+    sql = """SELECT set_id, count(*), sum(size) FROM (SELECT set_id, size FROM deletions
+        LEFT JOIN deletion_sizes USING (name, set_id) LIMIT $1) page GROUP BY set_id"""
+    return [SetUsage(row[0], row[1], int(row[2] or 0)) for row in await session.run(sql, limit)]
+
+
+async def expedite(session: Session, set_id: int, queued_by_ms: int, limit: int) -> int:
+    """Makes queued files due at once, and returns their number."""
+    sql = """SELECT name, set_id FROM deletions WHERE set_id = $1 AND queued_ms BETWEEN 1 AND $2
+        ORDER BY queued_ms LIMIT $3"""
+    rows = sorted(map(tuple, await session.run(sql, set_id, queued_by_ms, limit)))
+    await session.run_many(
+        "UPDATE deletions SET queued_ms = 0 WHERE name = $1 AND set_id = $2", rows
+    )
+    return len(rows)
 
 
 async def move(session: Session, old: File, copies: Sequence[File], set_id: int, name: str) -> bool:
@@ -99,7 +124,7 @@ async def move(session: Session, old: File, copies: Sequence[File], set_id: int,
     sql = "UPDATE files SET set_id = $3, name = $4 WHERE set_id = $1 AND name = $2 RETURNING 1"
     if not await session.run(sql, old.set_id, old.name, set_id, name):
         return False
-    await _queue(session, [(old.set_id, old.name)])
+    await _queue(session, [(old.name, old.set_id, old.size)])
     return True
 
 

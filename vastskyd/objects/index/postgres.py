@@ -235,8 +235,10 @@ class PostgresDatabase:
 
     async def _identify(self, session: _Session) -> None:
         sql = """SELECT pg_postmaster_start_time(), current_setting('fsync'),
-            current_setting('synchronous_commit')"""
-        ((session.server, fsync, synchronous),) = await session.run(sql)
+            current_setting('synchronous_commit'), to_regclass($1) IS NOT NULL"""
+        ((session.server, fsync, synchronous, migrated),) = await session.run(
+            sql, schema.ADDED_TABLE
+        )
         if fsync != "on":
             raise ConfigError("The index's server runs with fsync off, so commits are not durable.")
         if synchronous == "off":
@@ -246,6 +248,11 @@ class PostgresDatabase:
         store_id = await schema.identify(session)
         if (self.store_id or self.expected_id) not in ("", store_id):
             raise ConfigError("The database holds the index of another store.")
+        if not migrated:
+            session.begin = "BEGIN;"
+            await session.lock()
+            await schema.migrate(session, _DIALECT)
+            await session.script("COMMIT")
         self.store_id = store_id
 
     async def _create(self, session: _Session) -> None:

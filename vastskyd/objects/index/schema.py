@@ -41,6 +41,10 @@ CREATE TABLE deletions (
     PRIMARY KEY (name, set_id)) {clustered};
 CREATE INDEX deletions_by_time ON deletions (set_id, queued_ms)
 """
+ADDED_TABLE: Final = "deletion_sizes"
+_ADDED: Final = """CREATE TABLE IF NOT EXISTS deletion_sizes (
+    name {text} NOT NULL, set_id BIGINT NOT NULL, size BIGINT NOT NULL, PRIMARY KEY (name, set_id),
+    FOREIGN KEY (name, set_id) REFERENCES deletions ON DELETE CASCADE) {clustered}"""
 
 
 def new_id() -> str:
@@ -51,6 +55,11 @@ async def create(session: Session, dialect: Mapping[str, str], store_id: str = "
     for statement in _TABLES.format_map(dialect).split(";"):
         await session.run(statement)
     await session.run("INSERT INTO store VALUES ($1, $2, 0)", store_id or new_id(), VERSION)
+
+
+async def migrate(session: Session, dialect: Mapping[str, str]) -> None:
+    """Adds what release 0.4.0 lacks. Its gateways can still use the index, so VERSION stays."""
+    await session.run(_ADDED.format_map(dialect))
 
 
 async def identify(session: Session) -> str:

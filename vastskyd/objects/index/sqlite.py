@@ -19,11 +19,12 @@ from typing import Any, Final
 from vastskyd.objects.errors import (
     CommitUnknownError,
     ConfigError,
+    CorruptError,
     NoSpaceError,
     StoreError,
     UnavailableError,
 )
-from vastskyd.objects.index import schema
+from vastskyd.objects.index import schema, sqlite_space
 from vastskyd.objects.index.database import Args, Row, Session, T, entry_end
 from vastskyd.objects.sets.file_format import sync_directory
 from vastskyd.objects.threads import Threads
@@ -33,6 +34,8 @@ _DIALECT: Final = {"text": "TEXT", "bytes": "BLOB", "clustered": "WITHOUT ROWID"
 _BATCH_MAX: Final = 256
 _BUSY_RETRY_S: Final = 0.01
 _SPACE_CHECK_S: Final = 0.05
+_SHRINK_BUSY_MS: Final = 20
+_EMPTY: Final = "The index is empty, so the list of objects is lost. Restore it from a backup."
 _PRAGMAS: Final = (
     "journal_mode = WAL",
     "synchronous = FULL",
@@ -40,6 +43,7 @@ _PRAGMAS: Final = (
     "journal_size_limit = 33554432",
     "temp_store = MEMORY",
     "secure_delete = OFF",  # Debian's build enables it, which writes every freed page.
+    "foreign_keys = ON",
     "busy_timeout = 0",
 )
 
@@ -51,10 +55,13 @@ def _translate(sql: str) -> str:
 
 class _Session:
     def __init__(self, path: Path, wait_s: float) -> None:
+        new = not path.stat().st_size
         self.connection = sqlite3.connect(
             path, timeout=wait_s, isolation_level=None, check_same_thread=False
         )
         try:
+            if new:
+                self.connection.execute("PRAGMA auto_vacuum = INCREMENTAL")
             for pragma in _PRAGMAS:
                 self.connection.execute(f"PRAGMA {pragma}")
             self.connection.create_function("entry_end", 3, entry_end, deterministic=True)
@@ -76,13 +83,14 @@ class _Session:
 
 
 class _Write:
-    __slots__ = ("args", "error", "future", "operation", "result")
+    __slots__ = ("args", "error", "future", "operation", "repeated", "result")
 
     def __init__(self, operation: Callable[..., Coroutine[Any, Any, Any]], args: Row) -> None:
         self.operation = operation
         self.args = args
         self.future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.result: Any = None
+        self.repeated = False
         self.error: Exception | None = None
 
 
@@ -93,6 +101,8 @@ def _is_busy(error: sqlite3.Error) -> bool:
 def _failure(error: Exception, kind: type[StoreError] = UnavailableError) -> StoreError:
     if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
         return NoSpaceError("The file system of the index is full.")
+    if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_CORRUPT and kind is UnavailableError:
+        return CorruptError("The index is corrupt; restore it from a backup.")
     return kind(f"The index failed: {error}")
 
 
@@ -117,10 +127,12 @@ class SqliteDatabase:
                 " specify that with --index."
             )
         try:
+            if not (create or await self._thread.run(os.path.getsize, self._path)):
+                raise CorruptError(_EMPTY)  # SQLite would delete the log
             await self._thread.run(self._connect)
             self._reader, self._writer = self._sessions
-            self.store_id = await self.write(self._prepare)
-        except (OSError, sqlite3.Error, UnavailableError) as error:
+            self.store_id = await self.write(self._prepare, create)
+        except (OSError, sqlite3.Error, UnavailableError, CorruptError) as error:
             raise ConfigError(f"{self._path}: {error}") from error
 
     def _connect(self) -> None:
@@ -132,16 +144,37 @@ class SqliteDatabase:
             if not self._path.exists():
                 self._path.touch(0o600)
                 sync_directory(str(self._path.parent))
+            sqlite_space.release_reserve_if_full(self._path)
             for _ in range(2):
                 self._sessions.append(_Session(self._path, self._wait_s))
         finally:
             fcntl.flock(self._lock_fd, fcntl.LOCK_UN)
 
     @staticmethod
-    async def _prepare(session: Session) -> str:
+    async def _prepare(session: Session, create: bool) -> str:
         if not await session.run("SELECT 1 FROM sqlite_master LIMIT 1"):
+            if not create:
+                raise CorruptError(_EMPTY)
             await schema.create(session, _DIALECT)
-        return await schema.identify(session)
+        store_id = await schema.identify(session)
+        await schema.migrate(session, _DIALECT)
+        return store_id
+
+    async def shrink(self, *, rewrite: bool = False) -> None:
+        """Returns free pages to the file system. `rewrite` converts an index of any size."""
+        try:
+            while await self._scan_thread.run(self._shrink, rewrite):  # noqa: ASYNC110
+                await asyncio.sleep(_BUSY_RETRY_S)  # lets writers take the lock
+        except (OSError, sqlite3.Error) as error:
+            raise _failure(error) from error
+        self._space_expires_s = 0.0
+
+    def _shrink(self, rewrite: bool) -> bool:
+        with self._path.with_suffix(".lock").open() as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            with contextlib.closing(_Session(self._path, self._wait_s).connection) as connection:
+                connection.execute(f"PRAGMA busy_timeout = {_SHRINK_BUSY_MS}")
+                return sqlite_space.shrink(connection, self._path, rewrite)
 
     async def close(self) -> None:
         if self._committer and (await asyncio.wait([self._committer], timeout=self._wait_s))[1]:
@@ -248,6 +281,8 @@ class SqliteDatabase:
                 await self._thread.run(self._commit)
             except sqlite3.Error as error:
                 failure = _failure(error, CommitUnknownError)
+        if isinstance(failure, NoSpaceError):
+            batch = await self._repeat_with_space(batch)
         # Refusals wait for the commit too, because they may depend on the batch's other writes.
         for write in batch:
             if write.future.done():
@@ -256,6 +291,16 @@ class SqliteDatabase:
                 write.future.set_exception(outcome)
             else:
                 write.future.set_result(write.result)
+
+    async def _repeat_with_space(self, batch: list[_Write]) -> list[_Write]:
+        """Queues each write once more. Returns those that have failed for the second time."""
+        await self._thread.run(sqlite_space.recover, self._writer.connection, self._path)
+        failed = [write for write in batch if write.repeated]
+        for write in reversed(batch):
+            if not write.repeated:
+                write.repeated = True
+                self._queue.appendleft(write)
+        return failed
 
     async def _execute(self, batch: list[_Write]) -> None:
         """Operations normally refuse before they change anything. If one fails later, the others

@@ -16,7 +16,7 @@ from vastskyd.objects.errors import (
     NoSuchUploadError,
     PartTooSmallError,
 )
-from vastskyd.objects.index import buckets, files, records, versions
+from vastskyd.objects.index import buckets, files, part_map, protection, records, versions
 from vastskyd.objects.index.database import Row, Session, now_ms
 from vastskyd.objects.index.files import Data
 from vastskyd.objects.values import (
@@ -40,6 +40,7 @@ class Completion(NamedTuple):
     part_bytes_min: int
     verify: VerifyParts | None
     condition: Condition | None
+    append_only: bool
 
 
 def to_upload(row: Row) -> Upload:
@@ -50,7 +51,7 @@ def to_upload(row: Row) -> Upload:
 async def create(
     session: Session, bucket: str, key: bytes, attributes: Attributes, checksum: Checksum | None
 ) -> Upload:
-    await buckets.lock(session, bucket, key)
+    protection.check_supported((await buckets.lock(session, bucket, key)).settings, attributes)
     now_us = time.time_ns() // 1000
     upload_id = f"{now_us:016x}{secrets.token_hex(12)}"
     encoded = records.encode(attributes), records.encode_checksum(checksum)
@@ -99,9 +100,11 @@ async def list_parts(
     return await _parts(session, upload_id, after, limit)
 
 
-async def object_parts(session: Session, info: ObjectInfo) -> list[Part]:
-    parts = await _parts(session, info.content) if info.part_count else []
-    if len(parts) != info.part_count:
+async def object_parts(session: Session, info: ObjectInfo, after: int, limit: int) -> list[Part]:
+    if not info.part_count:
+        return []
+    parts = await _parts(session, info.content, after, limit)
+    if not (parts or await _parts(session, info.content, 0, 1)):
         raise NoSuchKeyError("The version was deleted.")
     return parts
 
@@ -143,8 +146,11 @@ async def complete(
     await session.run(f"DELETE {_ONE}", name, key, upload_id)
     digests = bytes.fromhex("".join(part.etag for part in chosen))
     etag = f"{hashlib.md5(digests, usedforsecurity=False).hexdigest()}-{len(chosen)}"
-    data = Data(sum(part.size for part in chosen), etag, checksum)
-    new = versions.NewVersion(data, upload.attributes, b"", upload_id, len(chosen))
+    sizes = {part.number: part.size for part in chosen}
+    data = Data(sum(sizes.values()), etag, checksum, part_map.build(sizes))
+    new = versions.NewVersion(
+        data, upload.attributes, b"", upload_id, len(chosen), request.append_only
+    )
     return await versions.append(session, bucket, key, latest, new)
 
 

@@ -19,8 +19,8 @@ from vastskyd.objects.errors import (
     NoSuchKeyError,
     NoSuchVersionError,
 )
-from vastskyd.objects.index import buckets, files, records
-from vastskyd.objects.index.database import INTEGER_MAX, Row, Session
+from vastskyd.objects.index import buckets, files, protection, records
+from vastskyd.objects.index.database import INTEGER_MAX, Row, Session, now_ms
 from vastskyd.objects.index.files import Data, File
 from vastskyd.objects.values import (
     KEY_BYTES_MAX,
@@ -45,12 +45,16 @@ _SELECT_WITH_DATA: Final = f"SELECT {COLUMNS}, attributes, data_crc, data {_OF_K
 _INSERT: Final = """INSERT INTO versions
     VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)"""
 _VERSION_ID: Final = re.compile(r"[0-7][0-9a-f]{15}")
+DAMAGED: Final = Attributes(legal_hold=True)
+"""What `find` returns for attributes that fail their CRC, and which may have had a lock."""
 
 
 class Stored(NamedTuple):
     info: ObjectInfo
     inline: bytes
     files: list[File]
+    part_map: bytes = b""
+    """If there is one, `files` is empty, and a read loads those that it needs."""
 
 
 class NewVersion(NamedTuple):
@@ -61,6 +65,8 @@ class NewVersion(NamedTuple):
     vname: bytes = b""
     content: str = ""
     part_count: int = 0
+    append_only: bool = False
+    """Refuses to replace a version."""
 
 
 def check_names(key: bytes, vname: bytes = b"") -> None:
@@ -94,7 +100,7 @@ def to_info(row: Row, is_latest: bool, attributes: Attributes | None = None) -> 
         part_count=row[9],
         content=row[10],
         checksum=records.decode_checksum(row[11]),
-        attributes=attributes or records.decode_attributes(row[12]),
+        attributes=attributes or records.decode_attributes(row[12], row[:12]),
     )
 
 
@@ -115,13 +121,14 @@ def _filter(selector: Selector) -> tuple[str, list[object]]:
 
 async def _select(
     session: Session, select: str, bucket: str, key: bytes, selector: Selector
-) -> tuple[ObjectInfo, Row] | None:
+) -> tuple[Row, bool] | None:
+    """Returns the row, and whether it is the key's newest."""
     if selector == LATEST:
         rows = await session.run(f"{select} {_NEWEST}", bucket, key)
-        return (to_info(rows[0], True), rows[0]) if rows else None
+        return (rows[0], True) if rows else None
     terms, values = _filter(selector)
     for row in await session.run(f"{select} {terms} {_NEWEST}", bucket, key, *values):
-        return to_info(row, not await has_successor(session, bucket, key, row[1])), row
+        return row, not await has_successor(session, bucket, key, row[1])
     return None
 
 
@@ -133,8 +140,13 @@ async def has_successor(session: Session, bucket: str, key: bytes, sequence: int
 async def find(
     session: Session, bucket: str, key: bytes, selector: Selector = LATEST
 ) -> ObjectInfo | None:
-    found = await _select(session, _SELECT, bucket, key, selector)
-    return found[0] if found else None
+    """Tolerates a damaged row, so that the version can be replaced or deleted."""
+    if not (found := await _select(session, _SELECT, bucket, key, selector)):
+        return None
+    try:
+        return to_info(*found)
+    except CorruptError:
+        return to_info((*found[0][:11], None), found[1], DAMAGED)
 
 
 async def _require(
@@ -146,9 +158,9 @@ async def _require(
         if selector.version_id is not None:
             raise NoSuchVersionError("The version does not exist.")
         raise NoSuchKeyError("The key does not exist.")
-    if found[0].is_marker:
-        raise NoSuchKeyError("The key was deleted.", found[0])
-    return found
+    if (info := to_info(*found)).is_marker:
+        raise NoSuchKeyError("The key was deleted.", info)
+    return info, found[0]
 
 
 async def get(session: Session, bucket: str, key: bytes, selector: Selector) -> ObjectInfo:
@@ -164,8 +176,10 @@ async def get_with_data(session: Session, bucket: str, key: bytes, selector: Sel
             if zlib.crc32(row[14]) == row[13] and len(row[14]) == info.size:
                 return Stored(info, row[14], [])
             break
+        if row[14] and zlib.crc32(row[14]) == row[13]:
+            return Stored(info, b"", [], row[14])
         if copies := await files.of_content(session, info.content):
-            if sum({file.number: file.size for file in copies}.values()) == info.size:
+            if sum(files.sizes(copies).values()) == info.size:
                 return Stored(info, b"", copies)
             break
     raise CorruptError("The object's rows in the index are corrupt.")
@@ -177,21 +191,39 @@ def check_condition(latest: ObjectInfo | None, condition: Condition | None) -> N
 
 
 async def put(
-    session: Session,
-    name: str,
-    key: bytes,
-    data: Data,
-    attributes: Attributes,
-    vname: bytes,
-    condition: Condition | None,
+    session: Session, name: str, key: bytes, new: NewVersion, condition: Condition | None
 ) -> ObjectInfo:
     bucket = await buckets.lock(session, name, key)
     latest = await find(session, name, key)
     check_condition(latest, condition)
-    content = min(data.copies.values(), default="")
-    if content:
-        await files.add(session, content, 0, data)
-    return await append(session, bucket, key, latest, NewVersion(data, attributes, vname, content))
+    if new.data and new.content:
+        await files.add(session, new.content, 0, new.data)
+    return await append(session, bucket, key, latest, new)
+
+
+async def renew(
+    session: Session,
+    name: str,
+    old: ObjectInfo,
+    attributes: Attributes,
+    condition: Condition | None,
+) -> ObjectInfo | None:
+    bucket = await buckets.lock(session, name, old.key)
+    latest = await find(session, name, old.key)
+    if bucket.settings.keeps_versions or latest != old:
+        return None
+    check_condition(latest, condition)
+    sql = f"DELETE {_OF_KEY} AND sequence = $3 RETURNING data_crc, data"
+    ((crc, mapped),) = await session.run(sql, name, old.key, old.sequence)
+    data = Data(old.size, old.etag, old.checksum, mapped if zlib.crc32(mapped) == crc else b"")
+    new = NewVersion(data, attributes, b"", old.content, old.part_count)
+    return await append(session, bucket, old.key, latest, new)
+
+
+async def _check_no_null_version(session: Session, bucket: str, key: bytes) -> None:
+    null = await find(session, bucket, key, Selector(NULL_VERSION))
+    if null and not null.is_marker:
+        raise protection.append_only("replace or delete an object unless versioning is enabled")
 
 
 async def append(
@@ -200,7 +232,10 @@ async def append(
     """Adds the newest version. Unless versioning is enabled, it replaces the null version."""
     now_us = time.time_ns() // 1000
     sequence = max(now_us, latest.sequence + 1 if latest else 0)
-    versioned = bucket.settings.versioning == "enabled"
+    versioned = bucket.settings.keeps_versions
+    attributes = new.attributes
+    if new.data:
+        attributes = protection.for_new_version(bucket.settings, attributes, sequence // 1000)
     data = new.data or Data(0, "", None)
     row = (
         key,
@@ -215,12 +250,14 @@ async def append(
         new.part_count,
         new.content,
         records.encode_checksum(data.checksum),
-        records.encode(new.attributes),
     )
+    encoded = records.encode(attributes, row)
     if latest and not versioned:
+        if new.append_only:
+            await _check_no_null_version(session, bucket.name, key)
         await _remove(session, bucket.name, key, "version_id", NULL_VERSION)
-    await session.run(_INSERT, bucket.name, *row, zlib.crc32(data.inline), data.inline)
-    info = to_info(row, True, new.attributes)
+    await session.run(_INSERT, bucket.name, *row, encoded, zlib.crc32(data.inline), data.inline)
+    info = to_info(row, True, attributes)
     await _publish(session, bucket.name, key, info)
     return info
 
@@ -241,10 +278,15 @@ async def _publish(session: Session, bucket: str, key: bytes, latest: ObjectInfo
         await session.run(sql, bucket, key, latest.size, latest.etag, latest.modified_ms)
 
 
-async def remove(session: Session, bucket: str, info: ObjectInfo) -> None:
-    await _remove(session, bucket, info.key, "sequence", info.sequence)
+async def remove(
+    session: Session, bucket: Bucket, info: ObjectInfo, time_ms: int, *, bypass: bool = False
+) -> None:
+    """The only way in which a version leaves a bucket that keeps versions."""
+    if bucket.settings.versioning == "locked":
+        protection.check_unlocked(info.attributes, time_ms, bypass=bypass)
+    await _remove(session, bucket.name, info.key, "sequence", info.sequence)
     if info.is_latest:
-        await _publish(session, bucket, info.key, await find(session, bucket, info.key))
+        await _publish(session, bucket.name, info.key, await find(session, bucket.name, info.key))
 
 
 async def delete_current(
@@ -253,28 +295,35 @@ async def delete_current(
     if bucket.settings.versioning != "off":
         return await append(session, bucket, key, latest, NewVersion(None))
     if latest:
-        await remove(session, bucket.name, latest)
+        await remove(session, bucket, latest, now_ms())
     return None
 
 
 async def delete(
-    session: Session, name: str, key: bytes, condition: Condition | None
+    session: Session, name: str, key: bytes, condition: Condition | None, append_only: bool
 ) -> ObjectInfo | None:
     bucket = await buckets.lock(session, name, key)
     latest = await find(session, name, key)
     check_condition(latest, condition)
+    if append_only and not bucket.settings.keeps_versions:
+        await _check_no_null_version(session, name, key)
     return await delete_current(session, bucket, key, latest)
 
 
 async def delete_version(
-    session: Session, bucket: str, key: bytes, selector: Selector, condition: Condition | None
+    session: Session,
+    name: str,
+    key: bytes,
+    selector: Selector,
+    condition: Condition | None,
+    bypass: bool,
 ) -> ObjectInfo | None:
-    await buckets.lock(session, bucket, key)
-    info = await find(session, bucket, key, selector)
+    bucket = await buckets.lock(session, name, key)
+    info = await find(session, name, key, selector)
     if condition:
         condition(info)
     if info:
-        await remove(session, bucket, info)
+        await remove(session, bucket, info, now_ms(), bypass=bypass)
     return info
 
 
@@ -284,12 +333,20 @@ async def update_attributes(
     key: bytes,
     selector: Selector,
     change: Callable[[Attributes], Attributes],
+    bypass: bool,
+    append_only: bool,
 ) -> ObjectInfo:
-    await buckets.lock(session, bucket, key)
-    info = await get(session, bucket, key, selector)
+    settings = (await buckets.lock(session, bucket, key)).settings
+    info, row = await _require(session, _SELECT, bucket, key, selector)
     attributes = change(info.attributes)
+    protection.check_supported(settings, attributes)
+    protection.check_change(
+        info.attributes, attributes, now_ms(), bypass=bypass and not append_only
+    )
+    if append_only:
+        protection.check_append_only_change(info.attributes, attributes)
     sql = "UPDATE versions SET attributes = $4 WHERE bucket = $1 AND key = $2 AND sequence = $3"
-    await session.run(sql, bucket, key, info.sequence, records.encode(attributes))
+    await session.run(sql, bucket, key, info.sequence, records.encode(attributes, row[:12]))
     return replace(info, attributes=attributes)
 
 

@@ -117,6 +117,7 @@ def _listen(name: str, help: str, default: str | None = None) -> _Decorator:
 @_option("--delete-delay", "TIME", _duration, "Free deleted data after this time.", default="1h")
 @_flag("--status", "Show the sets and their drain progress, and exit.")
 @_flag("--json", "With --status: print JSON.")
+@_flag("--reclaim", "Free the space of deleted objects now, and exit.")
 @_option("--index", "URL", str, "Use the PostgreSQL index at this postgresql:// URL.")
 @_option("--set-id", "N", click.IntRange(1, SET_ID_MAX), "The set that DIR holds.", default=1)
 @_listen("--set-listen", "Serve that set to other gateways at this address.")
@@ -170,6 +171,8 @@ def _run(plan: Plan, options: dict[str, Any]) -> None:
 
     if options["status"]:
         status.show(plan.store, as_json=options["json"])
+    elif options["reclaim"]:
+        status.reclaim(plan.store)
     else:
         supervisor.run(plan)
 
@@ -188,6 +191,8 @@ def _check_combinations(context: click.Context) -> None:
     for name, *required in _REQUIRES:
         if name in given and (missing := [each for each in required if each not in given]):
             raise click.UsageError(f"--{name} requires --{missing[0]}.".replace("_", "-"))
+    if {"status", "reclaim"} <= given:
+        raise click.UsageError("--status and --reclaim exclude each other.")
     if {"spread_at_time", "spread_at_name"} <= given:
         raise click.UsageError("--spread-at-time and --spread-at-name exclude each other.")
 

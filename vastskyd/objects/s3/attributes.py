@@ -4,7 +4,7 @@ import re
 from base64 import b64encode
 from collections.abc import Mapping
 
-from vastskyd.objects.s3 import acl, tags
+from vastskyd.objects.s3 import acl, locks, tags
 from vastskyd.objects.s3.errors import S3Error, unsupported
 from vastskyd.objects.s3.target import to_bytes, to_text
 from vastskyd.objects.values import Attributes
@@ -53,7 +53,8 @@ def from_headers(headers: Mapping[str, str]) -> Attributes:
         codings = map(str.strip, stored.pop("Content-Encoding").split(","))
         if remaining := ", ".join(each for each in codings if each != "aws-chunked"):
             stored["Content-Encoding"] = remaining
-    return Attributes(stored, metadata, tags.from_headers(headers), acl.from_headers(headers))
+    plain = Attributes(stored, metadata, tags.from_headers(headers), acl.from_headers(headers))
+    return locks.from_headers(headers, plain)
 
 
 def to_headers(attributes: Attributes) -> dict[str, str]:

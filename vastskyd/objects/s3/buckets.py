@@ -65,8 +65,9 @@ def _parse_configuration(data: bytes, settings: BucketSettings) -> BucketSetting
 
 
 async def create_bucket(call: Call) -> Reply:
-    if call.headers.get("x-amz-bucket-object-lock-enabled", "false").lower() != "false":
-        raise unsupported("Object Lock")
+    locked = call.headers.get("x-amz-bucket-object-lock-enabled", "false").lower()
+    if locked not in ("true", "false"):
+        raise S3Error("InvalidArgument", "x-amz-bucket-object-lock-enabled must be true or false.")
     # With one account, these two settings are the same.
     if call.headers.get("x-amz-object-ownership") not in (
         None,
@@ -76,7 +77,9 @@ async def create_bucket(call: Call) -> Reply:
         raise unsupported("This object ownership")
     if not _NAME.fullmatch(call.bucket):
         raise S3Error("InvalidBucketName", "Use 3 to 63 lowercase letters, digits, . and -.")
-    settings = BucketSettings(acl=acl.from_headers(call.headers))
+    settings = BucketSettings(
+        "locked" if locked == "true" else "off", acl.from_headers(call.headers)
+    )
     if data := await call.read():
         settings = _parse_configuration(data, settings)
     try:
@@ -106,7 +109,8 @@ async def get_location(call: Call) -> Reply:
 
 async def get_versioning(call: Call) -> Reply:
     state = (await call.store.get_bucket(call.bucket)).settings.versioning
-    return xml("VersioningConfiguration", [] if state == "off" else [("Status", state.title())])
+    status = "Suspended" if state == "suspended" else "Enabled"
+    return xml("VersioningConfiguration", [] if state == "off" else [("Status", status)])
 
 
 async def put_versioning(call: Call) -> Reply:
@@ -116,5 +120,9 @@ async def put_versioning(call: Call) -> Reply:
     state = _VERSIONING.get(root.optional("Status") or "")
     if state is None:
         raise S3Error("IllegalVersioningConfigurationException")
-    await call.store.update_bucket(call.bucket, lambda old: replace(old, versioning=state))
+
+    def change(old: BucketSettings) -> BucketSettings:
+        return old if state == "enabled" and old.keeps_versions else replace(old, versioning=state)
+
+    await call.store.update_bucket(call.bucket, change)
     return empty()

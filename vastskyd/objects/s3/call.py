@@ -85,6 +85,7 @@ class Call:
         "_is_hosted",
         "_request",
         "_signer",
+        "_store",
         "_timeout_s",
         "access_key",
         "bucket",
@@ -92,7 +93,6 @@ class Call:
         "key",
         "method",
         "query",
-        "store",
     )
 
     def __init__(
@@ -104,7 +104,7 @@ class Call:
         signer: Signer | None,
         timeout_s: float,
     ) -> None:
-        self.store = store
+        self._store = store
         self.method = request.method
         _, self.bucket, self.key, self.query, self._is_hosted = target
         self.headers = headers
@@ -112,6 +112,10 @@ class Call:
         self._request = request
         self._signer = signer
         self._timeout_s = timeout_s
+
+    @property
+    def store(self) -> Store:
+        return self._store.for_key(self.access_key)
 
     @property
     def selector(self) -> Selector:

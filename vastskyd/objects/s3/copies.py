@@ -1,23 +1,34 @@
 """Opens the source of CopyObject and UploadPartCopy."""
 
+import asyncio
+import logging
 import re
+from collections.abc import AsyncGenerator, Coroutine
+from typing import Any, cast
 
-from vastskyd.objects.errors import NoSuchBucketError, NoSuchKeyError
+from vastskyd.objects.errors import NoSuchBucketError, NoSuchKeyError, StoreError
 from vastskyd.objects.reader import Reader
 from vastskyd.objects.s3 import checksums, conditions
 from vastskyd.objects.s3.call import (
     Call,
     Reply,
+    Stream,
     check_bucket_access,
     names_marker,
     select_version,
     xml,
 )
+from vastskyd.objects.s3.connection import error_reply
 from vastskyd.objects.s3.documents import Children
 from vastskyd.objects.s3.errors import S3Error, translate, unsupported
 from vastskyd.objects.s3.payload import OBJECT_BYTES_MAX
 from vastskyd.objects.s3.target import Target, describe, parse_target
+from vastskyd.objects.threads import abandon
 from vastskyd.objects.values import NULL_VERSION, Checksum, ObjectInfo, Part, Received
+
+log = logging.getLogger(__name__)
+# Below the read timeouts of the AWS SDKs: 30 s in Java, 60 s in Python.
+SILENCE_S = 20.0
 
 
 class CopyChecksum:
@@ -75,3 +86,30 @@ def result(root: str, source: ObjectInfo, copy: ObjectInfo | Part) -> Reply:
     return xml(
         root, fields, {"x-amz-copy-source-version-id": source.version_id} if versioned else {}
     )
+
+
+async def keep_alive(copy: Coroutine[Any, Any, Reply]) -> Reply:
+    """As in Amazon S3, a long copy sends 200 and white space, and then its result or error."""
+    task = asyncio.create_task(copy)
+    pieces = _while_running(task)
+    if first := await anext(pieces, None):
+        return Reply(200, {"Content-Type": "application/xml"}, Stream(first, pieces))
+    return task.result()
+
+
+async def _while_running(task: asyncio.Task[Reply]) -> AsyncGenerator[bytes, None]:
+    """Yields nothing if the task ends in time for an ordinary response."""
+    started = False
+    try:
+        while (await asyncio.wait([task], timeout=SILENCE_S))[1]:
+            yield b" " if started else b'<?xml version="1.0" encoding="UTF-8"?>\n'
+            started = True
+    finally:
+        abandon(task)
+    if started:
+        try:
+            reply = task.result()
+        except (S3Error, StoreError) as error:
+            log.warning("A copy failed: %s", error)
+            reply = error_reply(translate(error))
+        yield cast("bytes", reply.body).partition(b"\n")[2]

@@ -65,6 +65,10 @@ async def upload_part(call: Call) -> Reply:
 
 
 async def copy_part(call: Call) -> Reply:
+    return await copies.keep_alive(_copy_part(call))
+
+
+async def _copy_part(call: Call) -> Reply:
     number = parse_part_number(call.query.get("partNumber", ""))
     upload = await _upload(call)
     _, reader = await copies.open_source(call)

@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from vastskyd.objects.errors import NoSuchKeyError
+from vastskyd.objects.errors import NoSuchKeyError, VanishedError
 from vastskyd.objects.reader import Reader
-from vastskyd.objects.s3 import acl, attributes, checksums, conditions, lifecycle
+from vastskyd.objects.s3 import acl, attributes, checksums, conditions, lifecycle, locks
 from vastskyd.objects.s3.call import Call, Reply, Stream, names_marker, version_header, xml
 from vastskyd.objects.s3.documents import Children
 from vastskyd.objects.s3.errors import S3Error, translate
@@ -40,6 +40,8 @@ def _headers(call: Call, info: ObjectInfo) -> dict[str, str]:
     headers |= version_header(info, call.selector)
     if info.attributes.tags and call.access_key:
         headers["x-amz-tagging-count"] = str(len(info.attributes.tags))
+    if call.access_key:
+        headers |= locks.to_headers(info.attributes)
     for name, value in call.query.items():
         if name in OVERRIDES:
             if not call.access_key:
@@ -48,16 +50,15 @@ def _headers(call: Call, info: ObjectInfo) -> dict[str, str]:
     return headers
 
 
-async def _select_part(call: Call, info: ObjectInfo) -> tuple[int, int, Checksum | None]:
-    number = parse_part_number(call.query["partNumber"])
+async def _select_part(call: Call, reader: Reader) -> tuple[int, int, Checksum | None]:
+    info, number = reader.info, parse_part_number(call.query["partNumber"])
     if "range" in call.headers:
         raise S3Error("InvalidRequest", "Range and partNumber cannot be combined.")
     if number > max(info.part_count, 1):
         raise S3Error("InvalidPart", f"The object has no part {number}.")
     if not info.part_count:
         return 0, info.size, info.checksum
-    *before, part = (await call.store.object_parts(info))[:number]
-    start = sum(each.size for each in before)
+    start, part = await reader.part(number - 1)
     checksum = None
     if info.checksum and part.checksum:
         checksum = replace(part.checksum, type=info.checksum.type)
@@ -65,6 +66,13 @@ async def _select_part(call: Call, info: ObjectInfo) -> tuple[int, int, Checksum
 
 
 async def get_object(call: Call) -> Reply:
+    try:
+        return await _get_version(call)
+    except VanishedError:
+        return await _get_version(call)
+
+
+async def _get_version(call: Call) -> Reply:
     reader = await _open(call)
     info = reader.info
     headers = _headers(call, info)
@@ -74,7 +82,7 @@ async def get_object(call: Call) -> Reply:
         )
     status, start, end, checksum = 200, 0, info.size, info.checksum
     if "partNumber" in call.query:
-        start, end, checksum = await _select_part(call, info)
+        start, end, checksum = await _select_part(call, reader)
         status = 206 if start < end else 200
         if info.part_count:
             headers["x-amz-mp-parts-count"] = str(info.part_count)
@@ -103,7 +111,7 @@ async def _object_parts(call: Call, info: ObjectInfo) -> Children:
         )
     )
     limit = min(limit, PAGE_ENTRIES_MAX)
-    parts = [part for part in await call.store.object_parts(info) if part.number > after]
+    parts = await call.store.object_parts(info, after=after, limit=limit + 1)
     page = parts[:limit]
     fields: Children = [
         ("PartsCount", info.part_count),

@@ -14,6 +14,7 @@ from vastskyd.objects.s3 import (
     cors,
     lifecycle,
     listings,
+    locks,
     multipart,
     reads,
     signature,
@@ -33,15 +34,18 @@ def _amz(names: str) -> list[str]:
 
 
 _OWNERS = _amz("expected-bucket-owner source-expected-bucket-owner")
-# Nobody is billed and nothing is locked, so request-payer and bypass-governance-retention are
-# satisfied. x-amz-te only offers an encoding.
+# Nobody is billed, so request-payer is satisfied. x-amz-te only offers an encoding.
 _ALWAYS = [
     *_amz("date content-sha256 user-agent api-version te request-payer checksum-mode"),
     *_amz("bypass-governance-retention sdk-checksum-algorithm"),
     *_OWNERS,
 ]
 _BODY = [*checksums.HEADERS, *_amz("checksum-algorithm trailer decoded-content-length")]
-_NEW_OBJECT = [METADATA_PREFIX, *_amz("acl tagging storage-class checksum-algorithm")]
+_NEW_OBJECT = [
+    METADATA_PREFIX,
+    *locks.HEADERS,
+    *_amz("acl tagging storage-class checksum-algorithm"),
+]
 _WRITE_IF = ["if-match", "if-none-match"]
 _READ_IF = [*_WRITE_IF, "if-modified-since", "if-unmodified-since", "if-range"]
 _SOURCE = ["x-amz-copy-source", *(f"x-amz-copy-source-{name}" for name in _READ_IF[:4])]
@@ -98,6 +102,10 @@ _BUCKET = {
     ("GET", "tagging"): _route(tags.get_bucket_tags),
     ("PUT", "tagging"): _route(tags.set_bucket_tags, "", _BODY),
     ("DELETE", "tagging"): _route(tags.set_bucket_tags),
+    ("GET", "object-lock"): _route(locks.get_configuration),
+    ("PUT", "object-lock"): _route(
+        locks.put_configuration, "", [*_BODY, "x-amz-bucket-object-lock-token"]
+    ),
     ("GET", "cors"): _route(cors.get_cors),
     ("PUT", "cors"): _route(cors.put_cors, "", _BODY),
     ("DELETE", "cors"): _route(cors.delete_cors),
@@ -117,6 +125,10 @@ _OBJECT = {
     ("GET", "tagging"): _route(tags.get_object_tags, "versionId"),
     ("PUT", "tagging"): _route(tags.set_object_tags, "versionId", _BODY),
     ("DELETE", "tagging"): _route(tags.set_object_tags, "versionId"),
+    ("GET", "retention"): _route(locks.get_retention, "versionId"),
+    ("PUT", "retention"): _route(locks.put_retention, "versionId", _BODY),
+    ("GET", "legal-hold"): _route(locks.get_legal_hold, "versionId"),
+    ("PUT", "legal-hold"): _route(locks.put_legal_hold, "versionId", _BODY),
     ("POST", "uploads"): _route(multipart.create_upload, "", [*_NEW_OBJECT, "x-amz-checksum-type"]),
     ("PUT", "uploadId"): _route(multipart.upload_part, "partNumber", _BODY),
     ("COPY", "uploadId"): _route(

@@ -7,7 +7,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from vastskyd.objects.errors import StoreError
-from vastskyd.objects.s3 import attributes, checksums, conditions, copies, documents
+from vastskyd.objects.reader import Reader
+from vastskyd.objects.s3 import attributes, checksums, conditions, copies, documents, locks
 from vastskyd.objects.s3.call import (
     LIST_BYTES_MAX,
     Call,
@@ -18,7 +19,7 @@ from vastskyd.objects.s3.call import (
 )
 from vastskyd.objects.s3.errors import S3Error, translate
 from vastskyd.objects.s3.target import parse_count
-from vastskyd.objects.values import Condition, ObjectInfo
+from vastskyd.objects.values import Attributes, Condition, ObjectInfo
 
 BATCH_KEYS_MAX = 1000
 _CONCURRENT_DELETIONS = 100
@@ -61,27 +62,38 @@ async def copy_object(call: Call) -> Reply:
     source, reader = await copies.open_source(call)
     old = reader.info
     copies.check_size(old.size)
+    in_place = (source.bucket, source.key) == (call.bucket, call.key)
     if not _replaces(call, "x-amz-tagging-directive"):
         requested = replace(requested, tags=old.attributes.tags)
     if not _replaces(call, "x-amz-metadata-directive"):
         changes = call.headers.keys() & {"x-amz-checksum-algorithm", "x-amz-storage-class"}
-        if (source.bucket, source.key) == (call.bucket, call.key) and not (source.query or changes):
+        if in_place and not (source.query or changes):
             raise S3Error("InvalidRequest", "Copying an object to itself requires a change.")
-        requested = replace(old.attributes, tags=requested.tags, acl=requested.acl)
-    algorithm = old.checksum.algorithm if old.checksum else None
+        requested = replace(
+            requested, headers=old.attributes.headers, metadata=old.attributes.metadata
+        )
+    return await copies.keep_alive(_copy(call, reader, requested, in_place))
+
+
+async def _copy(call: Call, reader: Reader, requested: Attributes, in_place: bool) -> Reply:
+    old, info, condition = reader.info, None, conditions.write_condition(call.headers)
+    algorithm = stored = old.checksum.algorithm if old.checksum else None
     if "x-amz-checksum-algorithm" in call.headers:
         algorithm = checksums.parse_algorithm(call.headers["x-amz-checksum-algorithm"])
-    checksum = copies.CopyChecksum(algorithm, checksums.FULL_OBJECT)
-    async with aclosing(reader.chunks()) as chunks:
-        info = await call.store.put(
-            call.bucket,
-            call.key,
-            chunks,
-            attributes=requested,
-            hashers=checksum.hashers,
-            verify=checksum.verify,
-            condition=conditions.write_condition(call.headers),
-        )
+    if in_place and algorithm == stored:
+        info = await call.store.renew(call.bucket, old, requested, condition)
+    if info is None:
+        checksum = copies.CopyChecksum(algorithm, checksums.FULL_OBJECT)
+        async with aclosing(reader.chunks()) as chunks:
+            info = await call.store.put(
+                call.bucket,
+                call.key,
+                chunks,
+                attributes=requested,
+                hashers=checksum.hashers,
+                verify=checksum.verify,
+                condition=condition,
+            )
     reply = copies.result("CopyObjectResult", old, info)
     reply.headers.update(version_header(info))
     return reply
@@ -93,7 +105,9 @@ async def _delete(call: Call, deletion: Deletion) -> ObjectInfo | None:
     if version_id is None:
         return await call.store.delete(call.bucket, key, condition=condition)
     selector = select_version(version_id)
-    info = await call.store.delete_version(call.bucket, key, selector, condition=condition)
+    info = await call.store.delete_version(
+        call.bucket, key, selector, condition=condition, bypass=locks.bypasses(call)
+    )
     return info if info and info.is_marker else None
 
 

@@ -23,6 +23,7 @@ _STATUSES: Final = (
     (errors.NoSuchKeyError, 404),
     (InvalidArgumentError, 400),
     (ReadOnlyError, 403),
+    (errors.ProtectedError, 403),
     (errors.UnavailableError, 503),
     (errors.NoSpaceError, 507),
 )

@@ -52,7 +52,7 @@ async def prepare_bucket(store: Store, options: SpreadOptions) -> None:
         bucket = await store.get_bucket(options.bucket)
     except (NoSuchBucketError, InvalidArgumentError) as error:
         raise ConfigError(f"cannot use the bucket {options.bucket}: {error}") from error
-    if not options.read_only and bucket.settings.versioning != "enabled":
+    if not options.read_only and not bucket.settings.keeps_versions:
         raise ConfigError(
             f"the SpreadOSD API needs versioning; enable it on the bucket {options.bucket}"
         )

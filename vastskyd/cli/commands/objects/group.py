@@ -29,7 +29,7 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.output.objects import show_store, show_stores, show_versions
 from vastskyd.cli.output.objects_top import Rates
-from vastskyd.cli.output.text import print_json, require_terminal
+from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError
@@ -127,6 +127,32 @@ def ca(store: str, as_json: bool) -> None:
         print_json(found)
     else:
         click.echo(found.ca_certificate.strip())
+
+
+@objects.command()
+@store_argument
+@change_options
+@no_wait_option
+@json_option
+def reclaim(store: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+    """Free the space of deleted objects now, instead of after an hour.
+
+    Downloads of these objects fail. Do not run it between the backups of the store's index and of
+    its sets, because the sets would lack files that the index lists.
+
+    \b
+    Example:
+      vastskyctl objects reclaim media
+
+    With --json: StoreView; Job with --no-wait.
+    """
+    request = options.apply(requests.SetStore(store=store, reclaim=True))
+    with connect() as client:
+        found = change_store(client, store, request, as_json=as_json, no_wait=no_wait)
+    if found is not None and as_json:
+        print_json(found)
+    elif found is not None:
+        say(f"object store {found.name} is freeing the space of deleted objects")
 
 
 @objects.command()

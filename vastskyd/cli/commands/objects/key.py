@@ -58,6 +58,7 @@ def list_(store: str, watch: bool, as_json: bool) -> None:
 @store_argument
 @click.argument("name")
 @option("--read-only", field=requests.AddStoreKey.read_only, is_flag=True)
+@option("--append-only", field=requests.AddStoreKey.append_only, is_flag=True)
 @option("--bucket", "buckets", field=requests.AddStoreKey.buckets, multiple=True, metavar="BUCKET",
         callback=not_empty, default_text="all buckets")  # fmt: skip
 @option("--key-id", field=requests.AddStoreKey.key_id, metavar="ID", callback=not_empty,
@@ -72,6 +73,7 @@ def add(
     store: str,
     name: str,
     read_only: bool,
+    append_only: bool,
     buckets: tuple[str, ...],
     key_id: str | None,
     secret_file: str | None,
@@ -87,6 +89,7 @@ def add(
     Examples:
       vastskyctl objects key add media alice
       vastskyctl objects key add media web --read-only --bucket photos
+      vastskyctl objects key add media nightly --append-only --bucket backups
 
     With --json: StoreAccess.
     """
@@ -96,6 +99,7 @@ def add(
         key_id=key_id or new_key_id(),
         secret=secret_from(secret_file, "secret key") if secret_file else new_secret(),
         read_only=read_only,
+        append_only=append_only,
         buckets=buckets,
         dry_run=dry_run,
     )
@@ -131,7 +135,8 @@ def add_key(
     if as_json:
         print_json(access)
     else:
-        show_access(access, request.name, read_only=request.read_only, buckets=request.buckets)
+        restricted = request.read_only or request.append_only
+        show_access(access, request.name, restricted=restricted, buckets=request.buckets)
     wait_for(client, job, as_json=as_json)
     note_outage(store)
 

@@ -1,5 +1,8 @@
 """Defines the requests about object stores."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.api.requests.base import ChangeRequest, Paged, UserRequest
 from vastskyd.model.cluster.stores import WEIGHT_DEFAULT
 from vastskyd.model.ids import NodeId
@@ -76,6 +79,8 @@ class StoreRequest(ChangeRequest):
 class SetStore(StoreRequest):
     """Changes an object store. Omitted settings stay unchanged."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"reclaim": 3}
+
     address: str = ""
     """A new floating IP address with its prefix length."""
     dns_names: tuple[str, ...] | None = None
@@ -84,6 +89,9 @@ class SetStore(StoreRequest):
     """The number of racks that receive each new file."""
     index_url: str = ""
     """A new URL of the same external index, such as with another password."""
+    reclaim: bool = False
+    """Free the space of deleted objects now. Downloads of them fail, and a backup of the store
+    that is in progress lacks them."""
 
     def __repr__(self) -> str:
         return f"SetStore(store={self.store!r})"
@@ -96,6 +104,8 @@ class DeleteStore(StoreRequest):
 class AddStoreKey(StoreRequest):
     """Adds an S3 access key. The job ends when all running gateways accept it."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"append_only": 3}
+
     name: str
     """The key's name, such as that of its user."""
     key_id: str
@@ -106,6 +116,8 @@ class AddStoreKey(StoreRequest):
     """Allow only reading."""
     buckets: tuple[str, ...] = ()
     """Limit the key to this bucket. API: Empty for all buckets."""
+    append_only: bool = False
+    """Allow reading and writing, but not destroying a version or changing a bucket."""
 
     def __repr__(self) -> str:
         return f"AddStoreKey(store={self.store!r}, name={self.name!r})"

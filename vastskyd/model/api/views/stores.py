@@ -1,6 +1,8 @@
 """Defines the views of object stores. They contain no secrets."""
 
+from collections.abc import Mapping
 from enum import StrEnum
+from typing import ClassVar
 
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.ids import NodeId, VolumeId
@@ -58,6 +60,8 @@ class StorePartView(Record):
 class StoreKeyView(Record):
     """An S3 access key, without its secret."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"append_only": 3}
+
     name: str
     """The key's name."""
     key_id: str
@@ -68,6 +72,8 @@ class StoreKeyView(Record):
     """The buckets that it can access; empty for all."""
     created_s: PointInTime
     """When it was added."""
+    append_only: bool = False
+    """Whether it can write, but not destroy a version or change a bucket."""
 
 
 class StoreKeyList(Record):

@@ -1,0 +1,56 @@
+"""Tests the settings of object stores that release 0.4.0 lacks."""
+
+import pytest
+from msgspec.structs import replace
+
+from tests.sim.cluster import SimCluster
+from tests.sim.stores import gateways, new_key, new_store, simulate, store_view
+from vastskyd.manager.state.node_status import NodeStatus
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.object_services import ObjectService
+from vastskyd.model.errors import ConflictError, InvalidError
+
+RECLAIM = requests.SetStore(store="media", reclaim=True)
+
+
+def test_append_only_keys_and_reclaiming_beside_an_older_head(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with_report, digest, older_digests = NodeStatus.with_report, ObjectService.digest, {"": ""}
+
+    def recorded(service):
+        older_digests[digest(service)] = digest(service.at_level_2())
+        return digest(service)
+
+    def aged(status, report, *more):
+        volumes = tuple(
+            replace(
+                v,
+                service=v.service and replace(v.service, objects=older_digests[v.service.objects]),
+            )
+            for v in report.head.volumes
+        )
+        report = replace(report, version="0.4.0", head=replace(report.head, volumes=volumes))
+        return with_report(status, report, *more)
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_store(head="n2"))
+        with pytest.raises(InvalidError, match="either"):
+            await cluster.ask(new_key(append_only=True, read_only=True))
+        await cluster.do(new_key(append_only=True))
+        await cluster.do(RECLAIM)
+        (shown,) = (await store_view(cluster)).keys
+        assert (shown.read_only, shown.append_only) == (False, True)
+        for _, service in gateways(cluster).values():
+            (key,) = service.config.keys
+            assert (key.read_only, key.append_only) == (True, True)
+            assert service.config.reclaimed_ms
+
+        monkeypatch.setattr(NodeStatus, "with_report", aged)
+        await cluster.do(new_key("bob"))
+        for request in (new_key("carol", append_only=True), RECLAIM):
+            with pytest.raises(ConflictError, match="where an older vastskyd runs"):
+                await cluster.ask(request)
+
+    monkeypatch.setattr(ObjectService, "digest", recorded)
+    simulate(body)
