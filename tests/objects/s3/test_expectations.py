@@ -123,3 +123,8 @@ def test_error_documents_have_the_elements_that_clients_read(s3, bucket):
     assert error(s3.put_object, IfNoneMatch="*")["Condition"] == "If-None-Match"
     assert error(s3.put_object, IfMatch="other")["Condition"] == "If-Match"
     assert "pre-conditions" in error(s3.get_object, IfMatch="other")["Message"]
+
+
+def test_multipart_copy_may_begin_with_a_metadata_directive(gateway, bucket):
+    headers = {"x-amz-metadata-directive": "REPLACE"}
+    assert gateway.request("POST", f"/{bucket}/k?uploads", headers).status == 200

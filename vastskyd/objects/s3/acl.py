@@ -61,12 +61,6 @@ def _policy(acl: Acl, headers: Mapping[str, str] | None = None) -> Reply:
     return xml("AccessControlPolicy", [("Owner", OWNER), ("AccessControlList", grants)], headers)
 
 
-async def check_public_bucket(call: Call) -> None:
-    """Admits an anonymous request only if anyone may list the bucket."""
-    if not call.access_key and (await call.store.get_bucket(call.bucket)).settings.acl == "private":
-        raise S3Error("AccessDenied")
-
-
 async def get_bucket_acl(call: Call) -> Reply:
     return _policy((await call.store.get_bucket(call.bucket)).settings.acl)
 

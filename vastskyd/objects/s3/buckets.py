@@ -5,7 +5,7 @@ import re
 from msgspec.structs import replace
 
 from vastskyd.objects.errors import BucketExistsError
-from vastskyd.objects.s3 import acl, documents, tags
+from vastskyd.objects.s3 import acl, documents, policies, tags
 from vastskyd.objects.s3.call import OWNER, Call, Reply, empty, xml
 from vastskyd.objects.s3.conditions import iso_date
 from vastskyd.objects.s3.errors import S3Error, unsupported
@@ -93,7 +93,7 @@ async def create_bucket(call: Call) -> Reply:
 
 
 async def head_bucket(call: Call) -> Reply:
-    await acl.check_public_bucket(call)
+    await policies.check_public(call, "s3:ListBucket")
     return Reply(200, {"x-amz-bucket-region": _region(await call.store.get_bucket(call.bucket))})
 
 
@@ -103,6 +103,7 @@ async def delete_bucket(call: Call) -> Reply:
 
 
 async def get_location(call: Call) -> Reply:
+    await policies.check_public(call, "s3:GetBucketLocation")
     region = _region(await call.store.get_bucket(call.bucket))
     return xml("LocationConstraint", "" if region == DEFAULT_REGION else region)
 

@@ -18,6 +18,7 @@ from vastskyd.objects.values import (
     LATEST,
     NULL_VERSION,
     PAGE_ENTRIES_MAX,
+    Body,
     FileRange,
     ObjectInfo,
     Selector,
@@ -89,6 +90,7 @@ class Call:
         "_timeout_s",
         "access_key",
         "bucket",
+        "form_file",
         "headers",
         "key",
         "method",
@@ -109,6 +111,7 @@ class Call:
         _, self.bucket, self.key, self.query, self._is_hosted = target
         self.headers = headers
         self.access_key = signer.key if signer else None
+        self.form_file: Body | None = None
         self._request = request
         self._signer = signer
         self._timeout_s = timeout_s
@@ -131,7 +134,7 @@ class Call:
         return PAGE_ENTRIES_MAX if text is None else min(parse_count(text, name), PAGE_ENTRIES_MAX)
 
     def payload(self) -> Payload:
-        return Payload(self._request, self.headers, self._signer, self._timeout_s)
+        return Payload(self._request, self.headers, self._signer, self._timeout_s, self.form_file)
 
     async def read(self, limit: int = SETTINGS_BYTES_MAX) -> bytes:
         payload = self.payload()

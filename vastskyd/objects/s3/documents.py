@@ -135,6 +135,7 @@ def parse(data: bytes, *roots: str) -> Element:
     return root
 
 
+_UNQUALIFIED = ("Error", "PostResponse")
 _SPECIAL = re.compile('[&<>"\x00-\x1f\ud800-\udfff\ufffe\uffff]')
 _ESCAPES = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;"}
 _ESCAPES |= {character: f"&#x{ord(character):x};" for character in "\t\n\r"}
@@ -171,7 +172,7 @@ def render(root: str, content: str | Children) -> bytes:
     listings, they become character references as in Amazon S3: a parser error makes the client
     ask for URL encoding, whereas a replacement would name a different key."""
     output = ['<?xml version="1.0" encoding="UTF-8"?>\n']
-    output.append("<Error>" if root == "Error" else f'<{root} xmlns="{NAMESPACE}">')
+    output.append(f"<{root}>" if root in _UNQUALIFIED else f'<{root} xmlns="{NAMESPACE}">')
     if isinstance(content, str):
         output.append(_SPECIAL.sub(_replace, content))
     else:

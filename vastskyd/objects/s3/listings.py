@@ -5,7 +5,7 @@ from base64 import b64decode, urlsafe_b64encode
 from typing import TypeVar
 from urllib.parse import quote
 
-from vastskyd.objects.s3 import acl
+from vastskyd.objects.s3 import policies
 from vastskyd.objects.s3.call import OWNER, Call, Reply, xml
 from vastskyd.objects.s3.conditions import iso_date
 from vastskyd.objects.s3.documents import Children, Content
@@ -69,7 +69,7 @@ def _parse_token(token: str) -> bytes:
 
 
 async def _objects(call: Call, listing: _Listing, after: bytes) -> Page[Summary]:
-    await acl.check_public_bucket(call)
+    await policies.check_public(call, "s3:ListBucket", call.query.get("prefix", ""))
     return await call.store.list_objects(
         call.bucket,
         prefix=listing.prefix,
@@ -127,7 +127,7 @@ async def list_versions(call: Call) -> Reply:
     after, after_id = listing.parameter("key-marker"), call.query.get("version-id-marker")
     if after_id and not after:
         raise S3Error("InvalidArgument", "version-id-marker requires key-marker.")
-    await acl.check_public_bucket(call)
+    await policies.check_public(call, "s3:ListBucketVersions", call.query.get("prefix", ""))
     page = await call.store.list_versions(
         call.bucket,
         prefix=listing.prefix,

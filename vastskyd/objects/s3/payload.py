@@ -50,7 +50,9 @@ class Payload:
         headers: Mapping[str, str],
         signer: Signer | None,
         timeout_s: float,
+        form_file: Body | None,
     ) -> None:
+        self._form_file = form_file
         self._request = request
         self._headers = headers
         self._timeout_s = timeout_s
@@ -115,6 +117,8 @@ class Payload:
 
     async def body(self) -> Body:
         """Returns the data of an object or a part."""
+        if self._form_file is not None:
+            return self._form_file
         if self._size is None:
             if "transfer-encoding" not in self._headers:
                 raise S3Error("MissingContentLength")
@@ -122,7 +126,7 @@ class Payload:
             return await self._read(self._size)
         elif self._size > OBJECT_BYTES_MAX:
             raise S3Error("EntityTooLarge")
-        return self._chunks(OBJECT_BYTES_MAX, "EntityTooLarge")
+        return self.chunks(OBJECT_BYTES_MAX, "EntityTooLarge")
 
     async def document(self, limit: int) -> bytes:
         """Returns a verified body of at most `limit` bytes."""
@@ -152,11 +156,11 @@ class Payload:
         if plain and content.is_eof() and content.total_bytes == self._size:
             return content.read_nowait()
         data = bytearray()
-        async for chunk in self._chunks(limit, "MaxMessageLengthExceeded"):
+        async for chunk in self.chunks(limit, "MaxMessageLengthExceeded"):
             data += chunk
         return bytes(data)
 
-    async def _chunks(self, limit: int, too_large: str) -> AsyncIterator[bytes]:
+    async def chunks(self, limit: int, too_large: str) -> AsyncIterator[bytes]:
         if self._headers.get("expect", "").lower() == "100-continue" and self._request.transport:
             self._request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         size = progress = 0

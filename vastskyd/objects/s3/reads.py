@@ -4,11 +4,11 @@ from msgspec.structs import replace
 
 from vastskyd.objects.errors import NoSuchKeyError, VanishedError
 from vastskyd.objects.reader import Reader
-from vastskyd.objects.s3 import acl, attributes, checksums, conditions, lifecycle, locks
+from vastskyd.objects.s3 import attributes, checksums, conditions, lifecycle, locks, policies
 from vastskyd.objects.s3.call import Call, Reply, Stream, names_marker, version_header, xml
 from vastskyd.objects.s3.documents import Children
 from vastskyd.objects.s3.errors import S3Error, translate
-from vastskyd.objects.s3.target import parse_count, parse_part_number
+from vastskyd.objects.s3.target import parse_count, parse_part_number, to_text
 from vastskyd.objects.values import PAGE_ENTRIES_MAX, Checksum, ObjectInfo
 
 OVERRIDES = {f"response-{lower}": name for lower, name in attributes.STORED_HEADERS.items()}
@@ -22,13 +22,14 @@ async def _open(call: Call) -> Reader:
     try:
         reader = await call.store.open(call.bucket, call.key, call.selector)
     except NoSuchKeyError as error:
-        await acl.check_public_bucket(call)
+        await policies.check_public(call, "s3:ListBucket", to_text(call.key))
         if names_marker(error, call.selector):
             headers = {"Allow": "DELETE", **translate(error).headers}
             raise S3Error("MethodNotAllowed", "The version is a delete marker.", headers) from None
         raise
     if not call.access_key and reader.info.attributes.acl != "public-read":
-        raise S3Error("AccessDenied")
+        action = "s3:GetObjectVersion" if "versionId" in call.query else "s3:GetObject"
+        await policies.check_public(call, action, to_text(call.key))
     return reader
 
 

@@ -16,6 +16,7 @@ from vastskyd.objects.s3 import (
     listings,
     locks,
     multipart,
+    policies,
     reads,
     signature,
     tags,
@@ -52,9 +53,12 @@ _SOURCE = ["x-amz-copy-source", *(f"x-amz-copy-source-{name}" for name in _READ_
 # No object has annotations, so it makes no difference whether they are copied.
 _DIRECTIVES = _amz("metadata-directive tagging-directive object-annotation-directive")
 _COPY = [*_SOURCE, *_NEW_OBJECT, *_WRITE_IF, *_DIRECTIVES]
+# s3fs-fuse begins a multipart copy with the directive, although there is no source yet.
+_NEW_UPLOAD = [*_NEW_OBJECT, *_amz("checksum-type metadata-directive")]
 _COMPLETE = [*_BODY, *_WRITE_IF, *_amz("checksum-type mp-object-size")]
 _DELETE_IF = ["if-match", *_amz("if-match-size if-match-last-modified-time")]
 _NEW_BUCKET = [*_BODY, *_amz("acl bucket-object-lock-enabled object-ownership")]
+_POLICY = [*_BODY, "x-amz-confirm-remove-self-bucket-access"]
 _ATTRIBUTES = [*_READ_IF, *_amz("object-attributes max-parts part-number-marker")]
 # The only optional attribute is the restore status, which applies to archived objects.
 _LIST_HEADERS = _amz("optional-object-attributes")
@@ -106,6 +110,10 @@ _BUCKET = {
     ("PUT", "object-lock"): _route(
         locks.put_configuration, "", [*_BODY, "x-amz-bucket-object-lock-token"]
     ),
+    ("GET", "policy"): _route(policies.get_policy),
+    ("PUT", "policy"): _route(policies.set_policy, "", _POLICY),
+    ("DELETE", "policy"): _route(policies.set_policy),
+    ("GET", "policyStatus"): _route(policies.get_status),
     ("GET", "cors"): _route(cors.get_cors),
     ("PUT", "cors"): _route(cors.put_cors, "", _BODY),
     ("DELETE", "cors"): _route(cors.delete_cors),
@@ -129,7 +137,7 @@ _OBJECT = {
     ("PUT", "retention"): _route(locks.put_retention, "versionId", _BODY),
     ("GET", "legal-hold"): _route(locks.get_legal_hold, "versionId"),
     ("PUT", "legal-hold"): _route(locks.put_legal_hold, "versionId", _BODY),
-    ("POST", "uploads"): _route(multipart.create_upload, "", [*_NEW_OBJECT, "x-amz-checksum-type"]),
+    ("POST", "uploads"): _route(multipart.create_upload, "", _NEW_UPLOAD),
     ("PUT", "uploadId"): _route(multipart.upload_part, "partNumber", _BODY),
     ("COPY", "uploadId"): _route(
         multipart.copy_part, "partNumber", [*_SOURCE, "x-amz-copy-source-range"]
@@ -138,10 +146,11 @@ _OBJECT = {
     ("GET", "uploadId"): _route(multipart.list_parts, "max-parts part-number-marker"),
     ("DELETE", "uploadId"): _route(multipart.abort_upload),
 }
-# These operations check the ACL themselves.
+# These operations check the ACL and the policy themselves.
 _PUBLIC = {
     reads.get_object,
     buckets.head_bucket,
+    buckets.get_location,
     listings.list_objects,
     listings.list_objects_v2,
     listings.list_versions,

@@ -12,6 +12,7 @@ from vastskyd.objects.s3 import checksums, cors, signature, signature_v2
 from vastskyd.objects.s3.call import Call, Reply, Stream
 from vastskyd.objects.s3.connection import HEAD_BYTES_MAX, HEADERS_MAX, Limits, Server, error_reply
 from vastskyd.objects.s3.errors import S3Error, translate
+from vastskyd.objects.s3.forms.upload import post_object
 from vastskyd.objects.s3.routes import select_operation
 from vastskyd.objects.s3.target import Target, describe, parse_host, parse_target
 from vastskyd.objects.sendfile import write_piece
@@ -94,7 +95,10 @@ class _Handler:
             if "origin" in headers and target.bucket and request.method != "OPTIONS":
                 granted = await self._cors_headers(request.method, target.bucket, headers)
             call = self._authenticate(request, target, headers)
-            reply = await select_operation(call)(call)
+            if call.method == "POST" and call.bucket and not (call.key or call.query):
+                reply = await post_object(call, self._find_key)
+            else:
+                reply = await select_operation(call)(call)
         except Exception as cause:  # noqa: BLE001  # every failure is reported to the client
             error = translate(cause)
             if error.status in (500, 503, 507):

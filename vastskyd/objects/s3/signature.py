@@ -167,6 +167,19 @@ def _canonical_paths(path: str) -> tuple[str, ...]:
     return quote(unquote_to_bytes(to_bytes(path))), path
 
 
+def verify_form(fields: Mapping[str, str], find_key: FindKey) -> AccessKey:
+    credential = _CREDENTIAL.fullmatch(fields["x-amz-credential"])
+    if credential is None or fields["x-amz-algorithm"] != ALGORITHM:
+        raise S3Error("InvalidArgument", "x-amz-credential or x-amz-algorithm is invalid.")
+    if (key := find_key(credential[1])) is None:
+        raise S3Error("InvalidAccessKeyId")
+    mac = _keyed_mac(key.secret, credential[2]).copy()
+    mac.update(to_bytes(fields["policy"]))
+    if not hmac.compare_digest(mac.hexdigest().encode(), to_bytes(fields["x-amz-signature"])):
+        raise S3Error("SignatureDoesNotMatch")
+    return key
+
+
 def authenticate(
     method: str, target: Target, headers: Mapping[str, str], find_key: FindKey, now: float
 ) -> Signer | None:

@@ -1,0 +1,1 @@
+"""Uploads from HTML forms: POST Object."""
