@@ -12,8 +12,9 @@ pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 OTHER = "head2"
 THIRD = "store3"
-# The hosts are emulated on two cores, where all takes some ten times as long.
-DECIDED_S = 60
+# The hosts are emulated on two cores, where all takes some ten times as long. With the lab's
+# dead_after_s, etcd's election and the lease take up to 40 s.
+DECIDED_S = 100
 
 
 def leader(cluster: Cluster) -> str:
@@ -23,7 +24,7 @@ def leader(cluster: Cluster) -> str:
 def test_a_write_goes_on_without_the_manager_that_led(cluster: Cluster) -> None:
     wanted = f"--manager {MANAGER} --manager {OTHER} --manager {THIRD}"
     with cluster.new_volume("held", 48, OTHER) as device:
-        cluster.ctl(f"cluster set {wanted}", 300)
+        cluster.ctl(f"cluster set {wanted}", 400)
         writer = Writer(cluster[OTHER], device, "managers").begin()
         writer.goes_on()
         backup = "mkdir -p /var/backups && systemctl start vastsky-backup@var-backups.service"
@@ -41,6 +42,12 @@ def test_a_write_goes_on_without_the_manager_that_led(cluster: Cluster) -> None:
         for name in (MANAGER, store):
             cluster.power_on(name)
         cluster.online()
+        active = "until systemctl is-active --quiet vastsky-etcd; do sleep 1; done"
+        cluster[MANAGER].run(active, 120)
+        restarts = cluster[MANAGER].run("systemctl show -P NRestarts vastsky-etcd", 30).stdout
+        journal = cluster[MANAGER].run("journalctl -b -u vastsky-etcd", 60).stdout
+        assert int(restarts) == 0, journal
+        assert "243/CREDENTIALS" not in journal, "etcd started before its certificates existed"
         cluster.healthy("held")
         writer.end()
         writer.verify()

@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Iterator
@@ -51,6 +52,8 @@ class EtcdHost:
 
     def __init__(self, folder: Path, environment: dict[str, str] | None = None) -> None:
         self.folder = folder
+        self.runtime = folder / "run"
+        self.starts = 0
         self.gateway = Gateway(folder / "run/etcd:0")
         self._environment = environment or {}
         self._process: subprocess.Popen[bytes] | None = None
@@ -62,7 +65,7 @@ class EtcdHost:
                 self.start()
             case "stop":
                 self.kill()
-            case "try-restart" if self._process is not None:
+            case "restart":
                 self.kill()
                 self.start()
             case "clean":
@@ -72,10 +75,12 @@ class EtcdHost:
     def start(self, *more: str) -> None:
         if self._process is not None and self._process.poll() is None:
             return
+        self.starts += 1
         settings = self.folder / SETTINGS
         values = dict(self._environment)
         if settings.exists():
-            values |= dict(line.split("=", 1) for line in settings.read_text().splitlines())
+            text = settings.read_text() + (self.runtime / SETTINGS).read_text()
+            values |= dict(line.split("=", 1) for line in text.splitlines())
         # systemd removes the unit's runtime directory, and with it the socket.
         (self.folder / "run/etcd:0").unlink(missing_ok=True)
         words = self._command() if settings.exists() else self._plain_command()
@@ -95,7 +100,7 @@ class EtcdHost:
         found = re.search(r"^ExecStart=\S+ (.*)$", text, re.M)
         assert found is not None
         line = found[1].replace("%S/vastsky-etcd", str(self.folder / "state"))
-        return shlex.split(line.replace("${CREDENTIALS_DIRECTORY}", str(self.folder / "tls")))
+        return shlex.split(line.replace("${CREDENTIALS_DIRECTORY}", str(self.runtime / "tls")))
 
     def _plain_command(self) -> list[str]:
         words = self._command()
@@ -113,6 +118,11 @@ class EtcdHost:
             self._process.kill()
             self._process.wait()
             self._process = None
+
+    def pause(self) -> None:
+        assert self._process is not None
+        self._process.send_signal(signal.SIGSTOP)
+        os.waitpid(self._process.pid, os.WUNTRACED)
 
     def wait(self) -> None:
         """Waits until the member has ended by itself."""

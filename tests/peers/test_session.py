@@ -110,7 +110,7 @@ async def test_a_call_without_session_or_answer_is_unreachable(lab: Lab) -> None
         return Done()
 
     manager.answer = never
-    with pytest.raises(UnreachableError, match="did not answer ping"):
+    with pytest.raises(UnreachableError, match="did not answer within"):
         await storage.hub.call(M1, Ping(), 0.05)
     manager.answer = None
     assert await storage.hub.call(M1, Ping(), BOUND_S) == Done()

@@ -7,12 +7,17 @@ import pytest
 from tests.sim.certified import CertifiedCluster, FakeCa
 from tests.sim.cluster import THREE_MANAGERS, SimCluster
 from tests.sim.test_cluster import attached, simulate
-from tests.sim.test_managers import have, leader
+from tests.sim.test_managers import have, leader, managers
 from tests.tiers import long_except
+from vastskyd.manager.certificates import Certifier
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.errors import ConflictError, DeviceError
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.protocol.peer_requests import ApplyDesiredState
+from vastskyd.node.agent import NodeAgent
+from vastskyd.ports.shared_records import SharedLimits
+from vastskyd.simulator.shared_records import FakeManagerMembers, FakeSharedRecords
 from vastskyd.simulator.world import Hardware
 
 
@@ -110,3 +115,170 @@ def test_remaining_manager_has_the_ca_before_the_shared_copy_is_deleted(
         assert cluster.ca_files[chosen] == cas
 
     simulate(body, lambda: CertifiedCluster(3, THREE_MANAGERS))
+
+
+async def shows(cluster: SimCluster, job: Job, message: str) -> None:
+    """Waits until the overdue job and the status name the obstacle."""
+
+    async def is_shown() -> bool:
+        (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+        problems = " ".join((await cluster.status()).problems)
+        return message in shown.message and "job cancel" in shown.hint and message in problems
+
+    await cluster.until(message, 120, is_shown)
+
+
+async def cancel(cluster: SimCluster, job: Job, *restored: str) -> None:
+    await cluster.ask(requests.CancelJob(job=job.id))
+    assert (await cluster.job(job)).error_code == "Cancelled"
+    jobs = cluster.state().jobs.values()
+    undo = max((each for each in jobs if each.kind is JobKind.MANAGE), key=lambda j: j.started_s)
+    async with asyncio.timeout(120):
+        assert (await cluster.job(undo)).state is JobState.DONE
+    assert await managers(cluster) == set(restored)
+    await cluster.create("w")
+
+
+@pytest.mark.parametrize("voters", [1, 2, 3])
+def test_single_manager_repairs_while_etcd_is_too_slow(voters: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attached(cluster, head="h1")
+        shared = cluster.world.shared
+        legs = {leg.node for leg in (await cluster.volume("v")).segments[0].legs}
+        lost, other = sorted(legs)
+        job = await cluster.start_job(set_managers("h1", "h2", other))
+        await cluster.until("they vote", 60, lambda: sum(shared.votes.values()) == voters)
+        await asyncio.sleep(2 if voters == 3 else 0)  # into the trial
+        shared.delay_s = 3
+        cluster.world.power_cut(lost)
+        await shows(cluster, job, "on h1, etcd did not answer")
+        await cluster.until("the volume is rebuilt", 300, cluster.redundant)
+        await cancel(cluster, job, "h1")
+        shared.delay_s = 0
+        await have(cluster, "h1", "h2", other)
+
+    simulate(body, lambda: SimCluster(voters))
+
+
+def test_slow_etcd_works_with_a_raised_timeout() -> None:
+    async def body(cluster: SimCluster) -> None:
+        cluster.world.shared.limits, cluster.world.shared.delay_s = SharedLimits.of(30), 6
+        await cluster.do(set_managers("h1", "h2", "s1"), 400)
+        await cluster.create()
+        assert "manager-changed" not in await cluster.events()
+        cluster.world.shared.delay_s = 0
+        await cluster.create("w")
+
+    simulate(body, lambda: SimCluster(0))
+
+
+def test_nobody_leads_before_the_records_are_in_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
+    opened, open_records = [], FakeSharedRecords.open
+
+    async def note_open(records: FakeSharedRecords) -> object:
+        store = await open_records(records)
+        opened.append(bool(store.load()))
+        return store
+
+    async def body(cluster: SimCluster) -> None:
+        votes = lambda: sum(cluster.world.shared.votes.values())  # noqa: E731
+        job = await cluster.start_job(set_managers("h1", "h2", "s1"))
+        await cluster.until("all vote", 60, lambda: votes() == 3)
+        cluster.world.power_cut("h1")
+        with pytest.raises(UnreachableError, match="h1 is not connected"):
+            await cluster.members["s2"].forward(requests.ShowStatus())
+        assert not opened
+        cluster.power_on("h1")
+        assert (await cluster.job(job)).state is JobState.DONE
+        assert set(opened) == {True}
+
+    monkeypatch.setattr(FakeSharedRecords, "open", note_open)
+    simulate(body, lambda: SimCluster(0))
+
+
+def test_member_that_cannot_start_is_named_and_removed(monkeypatch: pytest.MonkeyPatch) -> None:
+    start = FakeManagerMembers.start
+
+    async def fail_on_s1(members: FakeManagerMembers, membership: str) -> None:
+        if "s1" in membership:
+            raise DeviceError("its unit is masked")
+        await start(members, membership)
+
+    async def body(cluster: SimCluster) -> None:
+        job = await cluster.start_job(set_managers("m1", "m2", "s1"))
+        await shows(cluster, job, "cannot start etcd on s1: its unit is masked")
+        await have(cluster, "m1", "m2", "s2")
+        await stays_healthy(cluster)
+
+    monkeypatch.setattr(FakeManagerMembers, "start", fail_on_s1)
+    simulate(body, lambda: SimCluster(0, THREE_MANAGERS))
+
+
+@pytest.mark.parametrize(("new", "left"), [(("s1", "s2"), 4), (("s1", "s2"), 3), ((), 1)])
+def test_late_cancellation_keeps_the_majority(new: tuple[str, ...], left: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        votes = cluster.world.shared.votes
+        job = await cluster.start_job(set_managers(leader(cluster), *new))
+        await cluster.until(
+            "members were removed", 60, lambda: all(map(votes.get, new)) and len(votes) == left
+        )
+        await cancel(cluster, job, "m1", "m2", "m3")
+        assert cluster.world.shared.votes == dict.fromkeys(("m1", "m2", "m3"), True)
+
+    simulate(body, lambda: SimCluster(0, THREE_MANAGERS))
+
+
+def test_change_only_needs_each_host_to_accept_the_managers_once(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """In a busy cluster of slow hosts, some desired state is always in flight."""
+    route = NodeAgent.route
+
+    async def slowly(agent: NodeAgent, peer: NodeId, request: object) -> object:
+        await asyncio.sleep(3 if isinstance(request, ApplyDesiredState) else 0)
+        return await route(agent, peer, request)
+
+    async def keep_busy(cluster: SimCluster) -> None:
+        for number in range(1000):
+            await cluster.ask(requests.RenameVolume(volume=volume[0], name=f"v{number}"))
+            await asyncio.sleep(1)
+
+    async def body(cluster: SimCluster) -> None:
+        await attached(cluster)
+        volume.extend(cluster.state().volumes)
+        monkeypatch.setattr(NodeAgent, "route", slowly)
+        busy = cluster.spawn(keep_busy(cluster))
+        await cluster.start_job(set_managers("h1", "h2", "s1"))
+        await cluster.until("changed", 90, lambda: cluster.state().the_cluster().managers)
+        busy.cancel()
+
+    volume: list[str] = []
+    simulate(body, lambda: SimCluster(0))
+
+
+def test_new_manager_asks_for_its_certificate_again_soon(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked: list[NodeId] = []
+
+    async def refuse(_: Certifier, node: NodeId, request: object) -> None:
+        asked.append(node)
+        raise UnreachableError("too slow")
+
+    async def body(cluster: CertifiedCluster) -> None:
+        await cluster.start_job(set_managers("h1", "h2", "s1"))
+        await cluster.until("h2 keeps asking", 60, lambda: asked.count(NodeId("h2")) > 6)
+
+    monkeypatch.setattr(Certifier, "issue", refuse)
+    simulate(body, lambda: CertifiedCluster(0))
+
+
+def test_error_names_the_slow_etcd_and_not_the_last_host_tried() -> None:
+    async def body(cluster: SimCluster) -> None:
+        last = leader(cluster)
+        cluster.world.shared.delay_s = 3
+        await cluster.until("it steps down", 30, lambda: not cluster.members[last].manager.records)
+        for host in (last, "s1"):
+            with pytest.raises(UnreachableError, match=f"on {last}, etcd did not answer") as raised:
+                await cluster.members[host].forward(requests.ShowStatus())
+            assert raised.value.hint
+
+    simulate(body, lambda: SimCluster(0, THREE_MANAGERS))

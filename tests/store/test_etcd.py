@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.etcd import EtcdHost, one_member
+from tests.fakes.etcd import UNIT, EtcdHost, one_member
 from tests.free_port import free_port
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.cluster.records import Node, Role
@@ -15,8 +15,9 @@ from vastskyd.model.errors import ConflictError, NoSpaceError, NotLeadingError, 
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.units import MIB
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
+from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.ports.store import Store
-from vastskyd.store.etcd.members import EtcdMembers
+from vastskyd.store.etcd.members import SETTINGS, EtcdMembers
 from vastskyd.store.etcd.records import EtcdRecords
 from vastskyd.store.etcd.space import reclaim_space
 
@@ -37,7 +38,7 @@ class ManagerHost:
             self.id,
             (self.address,),
             self.etcd.folder,
-            self.etcd.folder,
+            self.etcd.runtime,
             self.etcd.gateway,
             self.etcd.run,
         )
@@ -52,7 +53,7 @@ class ManagerHost:
         issued = authority.issue(
             key.csr_pem(), self.id, addresses, SystemClock().now_s(), is_manager=is_manager
         )
-        key.save(self.etcd.folder / "tls", issued, trusted_pem)
+        key.save(self.etcd.runtime / "tls", issued, trusted_pem)
 
     @property
     def node(self) -> Node:
@@ -75,6 +76,16 @@ async def hosts(
     for host in made:
         host.etcd.kill()
         host.records.close()
+
+
+async def found(host: ManagerHost, token: str = "first") -> None:
+    await host.members.found(token)
+    async with asyncio.timeout(LIMIT_S):
+        while True:
+            try:
+                return await host.members.reserve()
+            except UnreachableError:
+                await asyncio.sleep(0.1)
 
 
 async def add(leader: ManagerHost, other: ManagerHost) -> None:
@@ -114,7 +125,7 @@ async def is_led(host: ManagerHost, leader: NodeId) -> None:
 
 async def test_members_come_and_go_while_records_are_written(hosts: list[ManagerHost]) -> None:
     first, second, third, fourth = hosts
-    await first.members.found()
+    await found(first)
     await first.records.fill(ROWS)
     await is_led(first, first.id)
     store = await first.records.open()
@@ -153,7 +164,7 @@ async def test_a_standby_has_the_records_before_it_leads(
     hosts: list[ManagerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first, second = hosts[:2]
-    await first.members.found()
+    await found(first)
     await first.records.fill(ROWS)
     await is_led(first, first.id)
     await add(first, second)
@@ -170,7 +181,7 @@ async def test_a_standby_has_the_records_before_it_leads(
         pytest.fail("it reads all records")
 
     monkeypatch.setattr("vastskyd.store.etcd.records.read_records", refuse)
-    monkeypatch.setattr("vastskyd.store.etcd.records._FOLLOW_TIMEOUT_S", LIMIT_S)
+    second.records.limits = SharedLimits(LIMIT_S)
     after = await second.records.open()
     last = {("volumes", f"n{number}", b"%d" % number) for number in (297, 298, 299)}
     assert set(after.rows()) == {*ROWS, *last}
@@ -180,7 +191,7 @@ async def test_without_a_majority_nothing_is_decided_but_all_can_be_read(
     hosts: list[ManagerHost],
 ) -> None:
     first, second = hosts[:2]
-    await first.members.found()
+    await found(first)
     await first.records.fill(ROWS)
     await add(first, second)
     second.etcd.kill()
@@ -195,7 +206,7 @@ async def test_a_host_that_is_no_manager_gets_no_records(hosts: list[ManagerHost
     """Its certificate is valid, but lacks the managers' name."""
     first, second = hosts[:2]
     second.certify(second.authority, second.authority.certificate_pem, is_manager=False)
-    await first.members.found()
+    await found(first)
     await first.records.fill(ROWS)
     membership = await first.members.add(second.node)
     await second.members.start(membership)
@@ -211,7 +222,7 @@ async def test_a_host_that_is_no_manager_gets_no_records(hosts: list[ManagerHost
 async def test_successor_removes_the_former_leader(hosts: list[ManagerHost]) -> None:
     """The last steps of a change to a single manager that is not the leader."""
     first, second = hosts[:2]
-    await first.members.found()
+    await found(first)
     await first.records.fill(ROWS)
     await is_led(first, first.id)
     await add(first, second)
@@ -292,7 +303,7 @@ async def test_commit_that_is_applied_despite_the_quota_succeeds(tmp_path: Path)
 async def test_the_ca_is_replaced_while_members_run(hosts: list[ManagerHost]) -> None:
     """First all trust both, then all have new certificates, then nobody trusts the old one."""
     first, second = hosts[:2]
-    await first.members.found()
+    await found(first)
     await first.records.fill(ROWS)
     await add(first, second)
     old, new = hosts[0].authority, new_authority()
@@ -305,3 +316,68 @@ async def test_the_ca_is_replaced_while_members_run(hosts: list[ManagerHost]) ->
     before = second.etcd.log()
     await second.members.use_certificates()
     assert second.etcd.log() == before, "nothing has changed, so it was not restarted"
+
+
+async def test_standby_forgets_an_abandoned_etcd_cluster(hosts: list[ManagerHost]) -> None:
+    """The new cluster has the same hosts, and its revisions start again."""
+    first, second = hosts[:2]
+    await found(first)
+    for _ in range(20):
+        await first.records.fill((("volumes", "stale", b""),))
+    await add(first, second)
+    await is_led(second, first.id)
+    assert await asyncio.to_thread(is_followed, second)
+    await found(first, "second")
+    assert await first.members.members() == {first.address: True}
+    await add(first, second)
+    await first.records.fill(ROWS)
+    await is_led(second, first.id)
+    async with asyncio.timeout(LIMIT_S):
+        while set(second.records._followed.at(1, 0) or ()) != set(ROWS):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+
+
+async def test_member_starts_after_a_boot_and_restarts_only_for_a_change(
+    hosts: list[ManagerHost],
+) -> None:
+    host = hosts[0]
+    await found(host)
+    await host.members.use_certificates()
+    assert host.etcd.starts == 1
+    host.etcd.kill()
+    for path in host.etcd.runtime.glob("etcd*"):
+        path.unlink()
+    assert f"ConditionPathExists=%t/vastsky/{SETTINGS}" in UNIT.read_text()
+    await host.members.use_certificates()
+    await is_led(host, host.id)
+    host.members.limits = SharedLimits.of(12)
+    await host.members.use_certificates()
+    await found(host)
+    # etcd's shortest lease is one and a half election timeouts.
+    assert host.etcd.gateway.call("lease/grant", {"TTL": 1})["TTL"] == "3"
+
+
+async def test_errors_distinguish_a_slow_member_from_a_stopped_one(
+    hosts: list[ManagerHost],
+) -> None:
+    host = hosts[0]
+    with pytest.raises(UnreachableError, match="etcd is not running"):
+        await host.records.claim()
+    await found(host)
+    host.etcd.pause()
+    host.etcd.gateway.limits = SharedLimits(0.5)
+    with pytest.raises(UnreachableError, match="etcd did not answer within 1 s") as raised:
+        await host.records.claim()
+    assert "timeouts.dead_after_s" in raised.value.hint
+
+
+async def test_lease_follows_the_timeout_setting(tmp_path: Path) -> None:
+    with one_member(tmp_path) as gateway:
+        for dead_after_s, lease in ((1, "5"), (6, "5"), (30, "25"), (600, "100")):
+            gateway.limits = SharedLimits.of(dead_after_s)
+            records = EtcdRecords(NodeId("m"), gateway, tmp_path / "manager.db")
+            await records.claim()
+            (granted,) = gateway.call("lease/leases", {})["leases"]
+            assert gateway.call("lease/timetolive", granted)["grantedTTL"] == lease
+            await records.resign()
+            records.close()

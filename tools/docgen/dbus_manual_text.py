@@ -60,7 +60,8 @@ reports the result. **Wait** returns the job's record when the job has ended, wh
 the option *seen*, or after *wait\\_s* seconds. Use one of these instead of polling.
 
 **Cancel** ends a job with the error *Cancelled*. It works for creating a volume (the volume is
-removed), attaching (the volume is detached), scrubbing (earlier results are kept) and retiring a
+removed), attaching (the volume is detached), scrubbing (earlier results are kept), changing
+the managers (a new job restores the previous ones) and retiring a
 disk (the disk stays in use). Other jobs cannot be cancelled: a rebuild would only start again, and
 a detach or an enrolment may already have changed its host.
 

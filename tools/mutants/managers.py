@@ -8,8 +8,30 @@ _CLIENT = "vastskyd/node/manager_client.py"
 _CERTIFIER = "vastskyd/manager/certificates.py"
 _ETCD = "tests/store/test_etcd.py"
 _MANAGERS = "tests/sim/test_managers.py"
+_CHANGES = "tests/sim/test_manager_changes.py"
 
 MUTANTS = (
+    mutant(
+        "managers-empty-etcd-is-led",
+        "a new manager leads before the records were moved to etcd",
+        "vastskyd/manager/manager_changes.py",
+        ("        await self._members.reserve()\n        if await", "        if await"),
+        f"{_CHANGES}::test_nobody_leads_before_the_records_are_in_etcd",
+    ),
+    mutant(
+        "managers-cancellation-loses-majority",
+        "hosts delete their voting members when a change is cancelled",
+        "vastskyd/manager/managers.py",
+        ("*cluster.abandoned_managers, ", ""),
+        f"{_CHANGES}::test_late_cancellation_keeps_the_majority",
+    ),
+    mutant(
+        "managers-standby-mixes-clusters",
+        "a standby keeps the records of an abandoned etcd cluster",
+        "vastskyd/store/etcd/followed_records.py",
+        (' or answer["header"]["cluster_id"] != self._cluster', ""),
+        f"{_ETCD}::test_standby_forgets_an_abandoned_etcd_cluster",
+    ),
     mutant(
         "managers-write-in-turn",
         "commits of a manager that leads no longer are taken",

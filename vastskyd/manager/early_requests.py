@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, NoSpaceError, RefusedError
 from vastskyd.model.protocol.certificates import IssueCertificate, NoteCertificates
-from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers
+from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
 from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
 
@@ -29,6 +29,7 @@ _URGENT = (
     NoteCertificates,
     KeepCa,
     NoteManagers,
+    NoteManagerStep,
 )
 
 

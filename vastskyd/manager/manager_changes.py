@@ -1,7 +1,8 @@
 """Changes the set of managers, one step at a time.
 
 The records hold the requested managers and the replicated store holds the actual members, so any
-leader can continue an interrupted change.
+leader can continue an interrupted change. A single manager keeps using its local database until all
+members vote and answer in time, so that it works whatever happens to them.
 """
 
 import asyncio
@@ -9,10 +10,11 @@ import logging
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.supervisor import ManagerSupervisor
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Node
-from vastskyd.model.errors import UnreachableError
+from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.protocol.manager_requests import NoteManagers
+from vastskyd.model.protocol.manager_requests import NoteManagers, NoteManagerStep
 from vastskyd.model.protocol.peer_requests import Ping, StartMember
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
@@ -21,9 +23,14 @@ from vastskyd.ports.watchdog import Watchdog
 
 log = logging.getLogger(__name__)
 
-_INTERVAL_S = 1.0
-_START_TIMEOUT_S = 20.0
-_PING_TIMEOUT_S = 2.0
+_NAME = "the change of managers"
+_START_TIMEOUT_S = 60.0
+_TRIAL_PAUSE_S = 0.2
+# After a failure the trial is longer: each attempt to move the records pauses the manager.
+_RETRIAL_LEASES = 6
+# A change that takes longer is a problem in `vastskyctl status`, and its job gets a hint.
+_OVERDUE_LEASES = 12
+_HINT = "see `journalctl -u vastskyd -u vastsky-etcd` there; etcd needs TCP port 8887"
 
 
 class ManagerChanges:
@@ -42,33 +49,102 @@ class ManagerChanges:
         self._peers = peers
         self._clock = clock
         self._watchdog = watchdog
+        self._limits = members.limits
+        # The job for which this daemon has last taken a step, started etcd, and begun a trial.
+        self._seen = self._founded = self._tried = ""
+        self._overdue_s = 0.0
 
     async def run(self) -> None:
         """Runs until cancelled. Does nothing while another host is the leader."""
         while True:
-            async with self._watchdog.turn("the change of managers"):
-                records = self._supervisor.records
-                if records is not None and any(c.new_managers for c in records.cluster.values()):
-                    await self._step(records)
-            await self._clock.sleep(_INTERVAL_S)
+            async with self._watchdog.turn(_NAME):
+                records, job = self._supervisor.records, self._job()
+                if records is None or job is None:
+                    self._watchdog.tell(_NAME, "")
+                else:
+                    await self._advance(records, job)
+            await self._clock.sleep(self._limits.election_s)
 
-    async def _step(self, records: ClusterState) -> None:
-        if not self._supervisor.has_updated_all:
-            return  # a host that does not know the new managers would reject all of them
-        names = records.the_cluster().new_managers
-        wanted = [records.nodes[name] for name in names if name in records.nodes]
+    def _job(self) -> Job | None:
+        """Returns the job of the unfinished change, if this host is the leader."""
+        records = self._supervisor.records
+        if records is None or not any(each.new_managers for each in records.cluster.values()):
+            return None
+        running = (job for job in records.jobs.values() if job.state is JobState.RUNNING)
+        return next((job for job in running if job.kind is JobKind.MANAGE), None)
+
+    async def _advance(self, records: ClusterState, job: Job) -> None:
+        if job.id != self._seen:
+            self._seen = job.id
+            self._overdue_s = self._clock.monotonic_s() + _OVERDUE_LEASES * self._limits.lease_s
+        try:
+            await self._step(records, job)
+        except VastskyError as error:
+            lost = sorted(set(records.the_cluster().new_managers) - self._peers.connected())
+            cause = f"cannot reach {', '.join(lost)}; " if lost else ""
+            await self._report(f"{cause}on {self._node}, {error.message}", error.hint)
+
+    async def _report(self, message: str, hint: str = "") -> None:
+        """Shows what the change waits for. Without a message, the job shows a derived one."""
+        job = self._job()
+        if job is None or job.id != self._seen:
+            return
+        is_overdue = bool(message) and self._clock.monotonic_s() > self._overdue_s
+        cancel = f"To give up: `vastskyctl job cancel {job.id}`"
+        hint = f"{hint or _HINT}. {cancel}" if is_overdue else ""
+        self._watchdog.tell(_NAME, f"{message} (job {job.id})" if is_overdue else "")
+        if (job.message, job.hint) != (message, hint):
+            log.info("%s: %s", _NAME, message or "continuing")
+            await self._supervisor.execute(NoteManagerStep(job=job.id, message=message, hint=hint))
+
+    async def _step(self, records: ClusterState, job: Job) -> None:
+        cluster = records.the_cluster()
+        wanted = [records.nodes[name] for name in cluster.new_managers if name in records.nodes]
+        uninformed = self._supervisor.uninformed_nodes()
+        adds = not set(cluster.new_managers) <= {cluster.manager, *cluster.managers}
+        if self._node in uninformed or (adds and uninformed):
+            # A host that does not know the new managers would reject all of them.
+            message = f"waiting for {', '.join(uninformed)} to accept the list of managers"
+            await self._report(message, "see `journalctl -u vastskyd` there")
+            return
         if not self._supervisor.shares_records:
             if len(wanted) > 1:
-                log.info("moving the manager's records to etcd")
-                await self._members.found()
-                await self._supervisor.share_records()
+                await self._become_several(records, wanted, job)
                 return
         elif not await self._change_members(records, wanted):
             return
         elif len(wanted) == 1:
             await self._become_single(records)
             return
+        await self._report("")
         await self._supervisor.execute(NoteManagers(managers=tuple(node.id for node in wanted)))
+
+    async def _become_several(self, records: ClusterState, wanted: list[Node], job: Job) -> None:
+        """Each job founds its own etcd cluster: that of an earlier one may lack a majority."""
+        if self._founded != job.id:
+            await self._report(f"starting etcd on {self._node}")
+            await self._members.found(job.id)
+            self._founded = job.id
+            return
+        await self._members.reserve()
+        if await self._change_members(records, wanted) and await self._passes_trial(job):
+            log.info("moving the manager's records to etcd")
+            await self._supervisor.share_records()
+
+    async def _passes_trial(self, job: Job) -> bool:
+        """Writes to etcd for a while, and raises UnreachableError if a write is late. Returns False
+        if the change was replaced or cancelled."""
+        leases = _RETRIAL_LEASES
+        if self._tried != job.id:
+            self._tried, leases = job.id, 1
+            await self._report("checking that etcd answers in time")
+        ends_s = self._clock.monotonic_s() + leases * self._limits.lease_s
+        while (running := self._job()) is not None and running.id == job.id:
+            if self._clock.monotonic_s() >= ends_s:
+                return True
+            await self._members.reserve()
+            await self._clock.sleep(_TRIAL_PAUSE_S)
+        return False
 
     async def _become_single(self, records: ClusterState) -> None:
         """Moves the records to a local database, once this host has the CA's files. A new leader
@@ -82,42 +158,50 @@ class ManagerChanges:
     async def _change_members(self, records: ClusterState, wanted: list[Node]) -> bool:
         """Takes the next step, and returns whether the change is complete.
 
-        Unreachable members are removed first, because they count towards the majority. The leader
-        is removed last, by its successor.
+        Unreachable members are removed first, because they count towards the majority, and so is an
+        unwanted learner, because etcd allows only one. The leader is removed last, by its
+        successor.
         """
         nodes = {address: node.id for node in records.nodes.values() for address in node.addresses}
         listed = await self._members.members()
         votes = {nodes.get(address): is_voter for address, is_voter in listed.items()}
         names, connected = {node.id for node in wanted}, self._peers.connected()
         unwanted = [address for address in listed if nodes.get(address) not in names]
-        unreachable = [address for address in unwanted if nodes.get(address) not in connected]
+        first = [each for each in unwanted if nodes.get(each) not in connected or not listed[each]]
         followers = [address for address in unwanted if nodes.get(address) != self._node]
         missing = [node for node in wanted if not votes.get(node.id, False)]
-        if unreachable:
-            await self._members.remove(unreachable[0])
+        if first:
+            await self._members.remove(first[0])
         elif missing:
-            await self._add(missing[0], is_new=missing[0].id not in votes)
+            node = min(missing, key=lambda each: each.id not in votes)
+            await self._add(node, is_new=node.id not in votes)
         elif not unwanted:
             return True
-        elif await self._is_majority_alive(wanted):
-            if followers:
-                await self._members.remove(followers[0])
-            else:
-                log.info("handing the leadership over to a remaining manager")
-                await self._supervisor.hand_over()
+        elif not await self._is_majority_alive(wanted):
+            await self._report(f"waiting for a majority of {', '.join(sorted(names))} to answer")
+        elif followers:
+            await self._members.remove(followers[0])
+        else:
+            log.info("handing the leadership over to a remaining manager")
+            await self._supervisor.hand_over()
         return False
 
     async def _is_majority_alive(self, nodes: list[Node]) -> bool:
         """Pings the nodes, because the session of a dead host stays open for some seconds."""
-        calls = (self._peers.call(node.id, Ping(), _PING_TIMEOUT_S) for node in nodes)
+        calls = (self._peers.call(node.id, Ping(), self._limits.answer_s) for node in nodes)
         answers = await asyncio.gather(*calls, return_exceptions=True)
         return 2 * sum(not isinstance(each, BaseException) for each in answers) > len(nodes)
 
     async def _add(self, node: Node, *, is_new: bool) -> None:
         if not is_new and await self._members.promote(node.addresses[0]):
             return
+        if node.id not in self._peers.connected():
+            await self._report(f"waiting for {node.id}, which is unreachable")
+            return
         membership = await self._members.add(node)
         try:
             await self._peers.call(node.id, StartMember(membership=membership), _START_TIMEOUT_S)
-        except UnreachableError as error:
-            log.info("%s is not a manager yet: %s", node.id, error.message)
+        except VastskyError as error:
+            await self._report(f"cannot start etcd on {node.id}: {error.message}", error.hint)
+        else:
+            await self._report(f"waiting for etcd on {node.id} to start and join")

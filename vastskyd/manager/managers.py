@@ -29,7 +29,8 @@ def manager_hosts(records: ClusterState) -> tuple[ManagerHost, ...]:
     cluster = records.the_cluster()
     names = cluster.managers
     if cluster.new_managers:
-        names = (*dict.fromkeys((*(names or (cluster.manager,)), *cluster.new_managers)),)
+        present = names or (cluster.manager,)
+        names = (*dict.fromkeys((*present, *cluster.abandoned_managers, *cluster.new_managers)),)
     found = (records.nodes.get(node) for node in names)
     return tuple(
         ManagerHost(node=node.id, addresses=node.addresses, port=node.port)

@@ -120,6 +120,7 @@ class Manager:
         # The nodes whose desired state gets a new revision, and those that have yet to accept one.
         self._outdated: dict[NodeId, None] = {}
         self._unaccepted: dict[NodeId, None] = {}
+        self._accepted_managers: dict[NodeId, object] = {}
         self._pushes: dict[NodeId, asyncio.Task[None]] = {}
         # The `life` and the sequence number of each node's last report.
         self._last_reports: dict[NodeId, tuple[str, int]] = {}
@@ -163,10 +164,10 @@ class Manager:
         """The committed records."""
         return self._state
 
-    @property
-    def has_updated_all(self) -> bool:
-        """Whether all connected hosts have accepted their latest desired states."""
-        return self._tells_nodes and not (self._outdated or self._unaccepted or self._due.is_set())
+    def uninformed_nodes(self) -> list[NodeId]:
+        hosts = manager_hosts(self._state)
+        online = sorted(node for node in self._state.nodes if self._node_status[node].online)
+        return [node for node in online if self._accepted_managers.get(node) != hosts]
 
     async def end_changes(self) -> ClusterState:
         """Refuses further changes, and returns the final records."""
@@ -409,6 +410,7 @@ class Manager:
                 error = as_vastsky_error(f"tell {node}", raised)
                 log.warning("the desired state of %s: %s", node, error.message)
                 return
+            self._accepted_managers[node] = desired.managers
             if desired.revision == self._node_status[node].sent_revision:
                 self._unaccepted.pop(node, None)
 

@@ -8,7 +8,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
-from vastskyd.ports.shared_records import LEAD_S, SharedRecords
+from vastskyd.ports.shared_records import SharedRecords
 from vastskyd.ports.store import Store
 
 log = logging.getLogger(__name__)
@@ -30,22 +30,22 @@ class Standby:
         self._shared = shared
         self._clock = clock
         self._leader = ""
-        self._why = ""
+        self._why: VastskyError | None = None
 
     async def run(self) -> Store:
         if self._resigns:
             with contextlib.suppress(VastskyError):  # then the lease expires
                 await self._shared.resign()
-            await self._clock.sleep(2 * LEAD_S)
+            await self._clock.sleep(2 * self._shared.limits.lease_s)
         heard_s, is_told = self._clock.monotonic_s(), False
         while True:
             try:
                 self._leader = await self._shared.claim()
                 if self._leader == self._node:
                     return await self._shared.open()
-                self._why, heard_s, is_told = "", self._clock.monotonic_s(), False
+                self._why, heard_s, is_told = None, self._clock.monotonic_s(), False
             except VastskyError as error:
-                self._leader, self._why = "", error.message
+                self._leader, self._why = "", error
                 if not is_told and self._clock.monotonic_s() - heard_s > _SILENT_S:
                     log.warning("no manager can decide: %s", error.message)
                     is_told = True
@@ -54,7 +54,7 @@ class Standby:
     @property
     def lacks_majority(self) -> bool:
         """Whether too few managers are connected to elect a leader."""
-        return bool(self._why)
+        return self._why is not None
 
     def session_changed(self, node: NodeId, up: bool) -> None:
         """Does nothing: a new manager is given all sessions when it starts."""
@@ -78,4 +78,6 @@ class Standby:
     def _error(self) -> NotLeadingError:
         if self._leader and self._leader != self._node:
             return NotLeadingError(f"{self._leader} leads the cluster, not {self._node}")
-        return NotLeadingError(self._why or "no manager leads the cluster yet")
+        if self._why is not None:
+            return NotLeadingError(f"on {self._node}, {self._why.message}", hint=self._why.hint)
+        return NotLeadingError("no manager leads the cluster yet")

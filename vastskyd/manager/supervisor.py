@@ -34,7 +34,7 @@ from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
-from vastskyd.ports.shared_records import LEAD_S, SharedRecords
+from vastskyd.ports.shared_records import SharedRecords
 from vastskyd.ports.store import DatabaseFile, Store
 from vastskyd.ports.watchdog import Watchdog
 
@@ -176,10 +176,10 @@ class ManagerSupervisor:
         """Whether the records are shared with other managers."""
         return self._shares
 
-    @property
-    def has_updated_all(self) -> bool:
-        """Whether all connected hosts have accepted their latest desired states."""
-        return isinstance(self._current, Manager) and self._current.has_updated_all
+    def uninformed_nodes(self) -> list[NodeId]:
+        """Returns the connected hosts that have not accepted the current list of managers."""
+        current = self._current
+        return current.uninformed_nodes() if isinstance(current, Manager) else [self._identity.node]
 
     async def share_records(self) -> None:
         """Moves the records from the local database to the replicated store.
@@ -292,9 +292,9 @@ class ManagerSupervisor:
         that the lease may have expired.
         """
         silent_from_s = math.inf
-        while (began_s := self._clock.monotonic_s()) < silent_from_s + LEAD_S:
+        while (began_s := self._clock.monotonic_s()) < silent_from_s + shared.limits.lease_s:
             try:
-                async with asyncio.timeout(LEAD_S):
+                async with asyncio.timeout(shared.limits.lease_s):
                     if await shared.claim() != self._identity.node:
                         return False
                 silent_from_s = math.inf

@@ -33,6 +33,8 @@ log = logging.getLogger(__name__)
 _CHECK_INTERVAL_S = 3600.0
 _RETRY_FIRST_S = 60.0
 _RETRY_MAX_S = 6 * 3600.0
+# A change of managers waits for the certificates of the new ones.
+_RETRY_NEW_MANAGER_S = 5.0
 _ASK_TIMEOUT_S = 20.0
 _LOG_INTERVAL_S = DAY_S
 _SERVERS_TIMEOUT_S = 5.0
@@ -102,6 +104,7 @@ class Certificates:
         self._servers_due = asyncio.Event()
         self._old_servers: tuple[NodeId, ...] = ()
         self._failures = 0
+        self._is_awaited = False
         self._logged = ("", 0.0)
 
     def around(self, handler: Handler, changed: Changed) -> tuple[Handler, Changed]:
@@ -148,6 +151,8 @@ class Certificates:
     def _rest_s(self) -> float:
         if not self._failures:
             return _CHECK_INTERVAL_S
+        if self._is_awaited:
+            return _RETRY_NEW_MANAGER_S
         doublings = min(self._failures - 1, 16)
         return min(_RETRY_MAX_S, _RETRY_FIRST_S * 2.0**doublings)
 
@@ -155,7 +160,8 @@ class Certificates:
         own = await self._own.read()
         self._life = own.life
         is_due = own.life.is_due(NODE_LIFE_S, self._clock.now_s())
-        if not (is_due or _has_old_issuer(own) or self._is_new_manager(own)):
+        self._is_awaited = self._is_new_manager(own)
+        if not (is_due or _has_old_issuer(own) or self._is_awaited):
             return
         request = peer_requests.RenewCertificate(csr_pem=await self._own.csr_pem())
         if self._certifier is not None and self._managers.leader == self._node:

@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 
 from vastskyd.model.api.requests import ChangeRequest, CreateToken, ServeVolume
-from vastskyd.model.errors import NotLeadingError, RefusedError, UnreachableError
+from vastskyd.model.errors import NotLeadingError, RefusedError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.node.managers import Managers
@@ -22,6 +22,8 @@ _SLOT_TIMEOUT_S = 30.0
 _RETRY_S = 0.3
 # Within this time, lost sessions to running hosts have reconnected.
 _MINORITY_TIMEOUT_S = 10.0
+# An attempt with less time left says nothing about its manager if it times out.
+_ATTEMPT_MIN_S = 5.0
 _KEY_DIGITS = 32
 
 
@@ -60,23 +62,39 @@ class ManagerClient:
             key = self._clock.new_token(_KEY_DIGITS)
             request = msgspec.structs.replace(request, idempotency_key=key)
         began_s = self._clock.monotonic_s()
-        last = UnreachableError("no manager has answered")
-        while (left_s := began_s + _ASK_TIMEOUT_S - self._clock.monotonic_s()) > 0:
-            if self._lacks_majority() and left_s < _ASK_TIMEOUT_S - _MINORITY_TIMEOUT_S:
+        errors: dict[NodeId, VastskyError] = {}
+        while (took_s := self._clock.monotonic_s() - began_s) < _ASK_TIMEOUT_S:
+            if self._lacks_majority() and took_s > _MINORITY_TIMEOUT_S:
                 raise self._no_majority()
-            has_failed = False
             for manager in self._candidates():
+                left_s = began_s + _ASK_TIMEOUT_S - self._clock.monotonic_s()
+                if left_s <= 0:
+                    break
                 try:
                     return await self._peers.call(manager, request, left_s)
                 except NotLeadingError as error:
-                    if not has_failed:  # the leader's own error says more
-                        last = UnreachableError(f"no manager is the leader: {error.message}")
+                    if error.hint or manager not in errors:
+                        errors[manager] = error
                 except UnreachableError as error:
                     if isinstance(error, RefusedError) or not may_repeat:
                         raise
-                    last, has_failed = error, True
+                    if left_s > _ATTEMPT_MIN_S:
+                        errors[manager] = error
             await self._clock.sleep(_RETRY_S)
-        raise last
+        raise self._cause(errors)
+
+    def _cause(self, errors: dict[NodeId, VastskyError]) -> VastskyError:
+        """Returns the error that explains most: preferably the last known leader's. A standby's
+        refusal names a cause only if it has a hint."""
+        found = [errors[node] for node in self._candidates() if node in errors]
+        if not found:
+            return UnreachableError("no manager has answered")
+        error = min(found, key=lambda each: isinstance(each, NotLeadingError) and not each.hint)
+        if not isinstance(error, NotLeadingError):
+            return error
+        leader = self._managers.leader
+        lost = "" if leader in self._candidates() else f"{leader} is not connected; "
+        return UnreachableError(f"no manager is the leader: {lost}{error.message}", hint=error.hint)
 
     def _lacks_majority(self) -> bool:
         return 2 * len(self._candidates()) <= len(self._managers.hosts)

@@ -13,6 +13,7 @@ from vastskyd.model.errors import VastskyError
 from vastskyd.node import bootstrap
 from vastskyd.node.generation_file import GenerationFile
 from vastskyd.ports.host import Clock
+from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.ports.transport import Runner
 from vastskyd.store.database_file import SqliteDatabaseFile
 from vastskyd.store.etcd.gateway import Gateway
@@ -30,7 +31,7 @@ class ManagerStorage:
     `members`, because any host can become a manager."""
 
     def __init__(self, identity: Identity, config: Config, clock: Clock, run: Runner) -> None:
-        self._gateway = Gateway(SOCKET)
+        self._gateway = Gateway(SOCKET, SharedLimits.of(config.timeouts.dead_after_s))
         is_manager = Role.MANAGER in identity.roles
         self._has_member = is_manager and bool(identity.managers)
         self.generation = GenerationFile(config.runtime_path / _GENERATION)

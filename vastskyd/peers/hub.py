@@ -18,7 +18,6 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.levels import OLDEST
-from vastskyd.model.protocol.peer_requests import method_of
 from vastskyd.model.record import Record
 from vastskyd.peers.acceptor import Acceptor, AcceptorOptions, Met, OnJoin
 from vastskyd.peers.dialer import backoff_s, first_stream
@@ -197,7 +196,7 @@ class PeerHub:
                 return await self._reach(node, addresses, port, request, timeout_s)
         except TimeoutError as error:
             raise UnreachableError(
-                f"node {node} did not answer {method_of(type(request))} within {timeout_s:g} s"
+                f"node {node} did not answer within {round(timeout_s, 1):g} s"
             ) from error
 
     async def _reach(

@@ -101,8 +101,7 @@ class Session:
                 return await self._ask(request)
         except TimeoutError as error:
             raise UnreachableError(
-                f"node {self.peer.node} did not answer {method_of(type(request))} "
-                f"within {timeout_s:g} s"
+                f"node {self.peer.node} did not answer within {round(timeout_s, 1):g} s"
             ) from error
 
     async def _ask(self, request: Record) -> Record:

@@ -1,20 +1,47 @@
 """Defines the ports for replicated records and leader election among several managers."""
 
 from collections.abc import Iterable, Mapping
-from typing import Protocol
+from typing import Protocol, Self
+
+import msgspec
 
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.ids import NodeId
 from vastskyd.ports.store import Store
 
-LEAD_S = 5.0
-"""The duration of the leader's lease."""
+_DEAD_AFTER_ELECTIONS = 6
+# A commit with its retries must end before the watchdog considers the manager hung.
+_ELECTION_MAX_S = 20.0
+
+
+class SharedLimits(msgspec.Struct, frozen=True):
+    """The time limits of several managers, as multiples of etcd's election timeout."""
+
+    election_s: float = 1.0
+
+    @classmethod
+    def of(cls, dead_after_s: float) -> Self:
+        """Returns the limits for the setting `timeouts.dead_after_s`: at least the defaults."""
+        return cls(min(_ELECTION_MAX_S, max(1.0, dead_after_s / _DEAD_AFTER_ELECTIONS)))
+
+    @property
+    def answer_s(self) -> float:
+        """The timeout of one request. etcd replaces its own leader within this time."""
+        return 2 * self.election_s
+
+    @property
+    def lease_s(self) -> float:
+        """The duration of the leader's lease, and of a commit's retries."""
+        return 5 * self.election_s
 
 
 class SharedRecords(Protocol):
     """The replicated records. They are available while a majority of the managers can reach each
     other; otherwise calls raise UnreachableError. The lease only decides which manager tries to
     lead: `open` alone prevents two managers from interleaving writes."""
+
+    @property
+    def limits(self) -> SharedLimits: ...
 
     @property
     def are_used(self) -> bool:
@@ -29,8 +56,7 @@ class SharedRecords(Protocol):
         quorum."""
 
     async def claim(self) -> NodeId:
-        """Acquires or renews the lease for LEAD_S, unless another manager holds it. Returns the
-        leader."""
+        """Acquires or renews the lease, unless another manager holds it. Returns the leader."""
 
     async def resign(self) -> None:
         """Releases the lease, so that another manager can lead immediately."""
@@ -44,11 +70,18 @@ class ManagerMembers(Protocol):
     """Manages the etcd members that store the shared records, one on each manager host. Every step
     is idempotent."""
 
+    @property
+    def limits(self) -> SharedLimits: ...
+
     def can_start(self) -> bool:
         """Whether this host has everything installed that a member needs."""
 
-    async def found(self) -> None:
-        """Starts the first member, on this host."""
+    async def found(self, token: str) -> None:
+        """Starts the first member, on this host. One with another token is deleted first."""
+
+    async def reserve(self) -> None:
+        """Makes this host the leader without a lease, until its first `claim`, so that no other
+        manager opens the records before they are filled."""
 
     async def members(self) -> Mapping[str, bool]:
         """Returns any one address of each member's host, and whether the member votes."""

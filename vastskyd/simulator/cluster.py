@@ -162,6 +162,8 @@ class DaemonCluster:
         self.world.log(f"{identity.node} has the roles {identity.roles}")
         if Role.MANAGER in identity.roles:
             self.world.connect(identity.node)
+        else:  # as ManagerStorage.run does
+            self.world.shared.running.pop(identity.node, None)
         self.world.spawn(self._restart(identity.node))
 
     async def _restart(self, name: str) -> None:

@@ -3,19 +3,19 @@ must be connected.
 """
 
 import asyncio
+import math
 import random
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any
 
 from vastskyd.model.cluster.records import Node
-from vastskyd.model.errors import NotLeadingError, UnreachableError
+from vastskyd.model.errors import ConflictError, NotLeadingError, UnreachableError
 from vastskyd.model.ids import NodeId
-from vastskyd.ports.shared_records import LEAD_S
+from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.network import FakeNetwork
 from vastskyd.simulator.store import MemoryStore
 
-ANSWER_LIMIT_S = 2.0
 # The maximum delay with which a request whose reply was lost may still be executed.
 LATE_MAX_S = 10.0
 
@@ -36,6 +36,10 @@ class SharedMembers:
         self.opening = 0
         self.leader = NodeId("")
         self.leads_until_s = 0.0
+        self.token = ""
+        self.limits = SharedLimits()
+        self.delay_s = 0.0
+        """The additional time that each request takes."""
         self.spawn = spawn
         self.network = network
 
@@ -50,6 +54,14 @@ class SharedMembers:
             and (name == at or self.network.control_ok(at, name))
         ]
         return at in self.running and len(near) * 2 > len(voting)
+
+    async def ask(self, at: str) -> None:
+        """Raises UnreachableError unless the member on that host answers in time."""
+        if not self.answers(at) or self.delay_s > self.limits.answer_s:
+            await asyncio.sleep(self.limits.answer_s)
+            raise UnreachableError("etcd did not answer in time", hint="check the other managers")
+        if self.delay_s:
+            await asyncio.sleep(self.delay_s)
 
     def commit(self, opening: int, puts: Puts, deletes: Deletes) -> None:
         if opening != self.opening:
@@ -69,6 +81,7 @@ class FakeSharedRecords:
         own: MemoryStore,
     ) -> None:
         """`own` is the database of this host."""
+        self.limits = members.limits
         self._own = own
         self._members = members
         self._node = node
@@ -79,9 +92,7 @@ class FakeSharedRecords:
         """Waits for one round trip, or raises UnreachableError if there is no reply."""
         self._door.check()
         await asyncio.sleep(self._rng.uniform(0.001, 0.02))
-        if not self._members.answers(self._node):
-            await asyncio.sleep(ANSWER_LIMIT_S)
-            raise UnreachableError("too few managers reach each other")
+        await self._members.ask(self._node)
 
     @property
     def are_used(self) -> bool:
@@ -100,7 +111,7 @@ class FakeSharedRecords:
         await self.ask()
         members, now_s = self._members, asyncio.get_running_loop().time()
         if members.leader == self._node or now_s >= members.leads_until_s:
-            members.leader, members.leads_until_s = self._node, now_s + LEAD_S
+            members.leader, members.leads_until_s = self._node, now_s + self.limits.lease_s
         return members.leader
 
     async def resign(self) -> None:
@@ -167,6 +178,7 @@ class FakeManagerMembers:
     """Implements ports.ManagerMembers for one daemon."""
 
     def __init__(self, members: SharedMembers, host: str, door: Door) -> None:
+        self.limits = members.limits
         self._members = members
         self._host = host
         self._door = door
@@ -174,11 +186,19 @@ class FakeManagerMembers:
     def can_start(self) -> bool:
         return True
 
-    async def found(self) -> None:
+    async def found(self, token: str) -> None:
         await self._door.point("members.found")
-        self._members.votes = {self._host: True}
-        self._members.running[self._host] = None
+        members = self._members
+        if members.token != token:
+            members.token, members.votes, members.leads_until_s = token, {self._host: True}, 0.0
+            members.running.clear()
+            members.records.records.clear()
+        members.running[self._host] = None
         await self._door.point("members.found.done")
+
+    async def reserve(self) -> None:
+        await self._ask("members.reserve")
+        self._members.leader, self._members.leads_until_s = NodeId(self._host), math.inf
 
     async def members(self) -> dict[str, bool]:
         await self._ask("members.list")
@@ -187,6 +207,8 @@ class FakeManagerMembers:
 
     async def add(self, node: Node) -> str:
         await self._ask("members.add")
+        if node.id not in self._members.votes and not all(self._members.votes.values()):
+            raise ConflictError("etcd: too many learner members in cluster")
         self._members.votes.setdefault(node.id, False)
         return f"member {node.id}"
 
@@ -223,8 +245,7 @@ class FakeManagerMembers:
 
     async def _ask(self, point: str) -> None:
         await self._door.point(point)
-        if not self._members.answers(self._host):
-            raise UnreachableError("too few managers reach each other")
+        await self._members.ask(self._host)
 
 
 class FakeGenerationMemory:

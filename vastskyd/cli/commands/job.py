@@ -122,8 +122,9 @@ def cancel(job_id: str, options: RequestOptions, as_json: bool) -> None:
 
     A partly created or restored volume is deleted, a partly attached one is detached, a partial
     backup is discarded, a partly retired disk stays in use, and legs that have moved stay where
-    they are. Other jobs cannot be cancelled: the cluster would start a rebuild again, and a detach
-    or an enrolment may already have changed its host.
+    they are. A change of managers can be cancelled too: a new job restores the previous ones. Other
+    jobs cannot be cancelled: the cluster would start a rebuild again, and a detach or an enrolment
+    may already have changed its host.
 
     \b
     Example:

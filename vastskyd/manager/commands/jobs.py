@@ -3,6 +3,7 @@
 import msgspec
 
 from vastskyd.manager.commands.maintenance import resume_node
+from vastskyd.manager.commands.managers import cancel_change
 from vastskyd.manager.commands.store_guards import belongs_to
 from vastskyd.manager.commands.stores import stop_drain
 from vastskyd.manager.commands.uses import cancel_shared_attach
@@ -35,8 +36,6 @@ _WHY_NOT = {
     JobKind.STORE: "the store's settings are stored already; revert the change instead",
     JobKind.REVOKE: "the store's settings are stored already; revert the change instead",
     JobKind.DELETE: "a deletion cannot be cancelled",
-    JobKind.MANAGE: "a change of managers cannot be cancelled; to revert it, set the previous"
-    " managers again",
     JobKind.CHANGE: "a change cannot be cancelled; to revert it, set the previous"
     " layout and number of copies or legs again",
 }
@@ -56,16 +55,19 @@ def cancel_job(context: PlanningContext, request: CancelJob) -> None:
         )
     if (task := context.records.backup_tasks.get(job.id)) is not None:
         fail_task(context, task, CancelledError(_CANCELLED))
-        return
-    if job.kind is JobKind.MAINTAIN:
+    elif job.kind is JobKind.MAINTAIN:
         resume_node(context, ResumeNode(node=NodeId(job.subject)))
-        return
-    if job.kind is JobKind.RETIRE:
+    elif job.kind is JobKind.MANAGE:
+        cancel_change(context, job)
+    elif job.kind is JobKind.RETIRE:
         cancel_retirement(context, job, _CANCELLED)
-        return
-    if job.kind in MOVING_JOBS:
+    elif job.kind in MOVING_JOBS:
         cancel_moves(context, job, _CANCELLED)
-        return
+    else:
+        _cancel_volume_job(context, job)
+
+
+def _cancel_volume_job(context: PlanningContext, job: Job) -> None:
     volume = context.records.volumes.get(VolumeId(job.subject))
     if volume is None or job.kind in _WHY_NOT:
         raise ConflictError(_WHY_NOT.get(job.kind, f"job {job.id} cannot be cancelled now"))

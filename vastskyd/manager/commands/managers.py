@@ -12,14 +12,16 @@ from vastskyd.manager.rules.managers import end_change, has_older_manager, manag
 from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import SetManagers
-from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import KeptCa
 from vastskyd.model.cluster.records import CacheMode, Cluster, Role, Severity
-from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.errors import TEXT_LENGTH_MAX, CancelledError, ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers
+from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
 
 _NUMBERS = (1, 3, 5)
+# These releases neither keep abandoned managers nor notice that etcd was founded again.
+_OLDER = ("0.3.0", "0.4.0")
 
 
 def set_managers(context: PlanningContext, request: SetManagers) -> Job:
@@ -39,8 +41,40 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     if is_same and not cluster.new_managers:
         end_change(context, job)
     else:
-        context.records.put(msgspec.structs.replace(cluster, new_managers=wanted))
+        _request(context, cluster, wanted)
     return context.records.jobs[job.id]
+
+
+def cancel_change(context: PlanningContext, job: Job) -> None:
+    """Replaces the change with one that restores the previous managers."""
+    cluster = context.records.the_cluster()
+    present = managers_of(cluster)
+    names = ", ".join(present)
+    if set(cluster.new_managers or present) == set(present):
+        raise ConflictError(
+            f"job {job.id} cannot be cancelled now: the managers are {names} already",
+            hint="to choose others: `vastskyctl cluster set --manager NODE`",
+        )
+    _request(context, cluster, present)
+    undo = context.start_job(JobKind.MANAGE, cluster.id, names)
+    context.fail_job(job, CancelledError(f"it was cancelled; job {undo.id} reverts to {names}"))
+
+
+def _request(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
+    if cluster.new_managers and len(wanted) > 1:
+        reports = {node: context.node_status[node].report for node in wanted}
+        if older := [node for node, each in reports.items() if each and each.version in _OLDER]:
+            raise older_release(older, "replacing or cancelling a change of managers")
+    abandoned = tuple(dict.fromkeys((*cluster.abandoned_managers, *cluster.new_managers)))
+    changed = msgspec.structs.replace(cluster, new_managers=wanted, abandoned_managers=abandoned)
+    context.records.put(changed)
+
+
+def note_step(context: PlanningContext, request: NoteManagerStep) -> None:
+    job = context.records.jobs.get(request.job)
+    if job is not None and job.state is JobState.RUNNING:
+        message, hint = request.message[:TEXT_LENGTH_MAX], request.hint[:TEXT_LENGTH_MAX]
+        context.records.put(msgspec.structs.replace(job, message=message, hint=hint))
 
 
 def _check_features(context: PlanningContext, wanted: tuple[NodeId, ...]) -> None:
@@ -126,8 +160,12 @@ def _check(context: PlanningContext, node: NodeId) -> None:
 def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     """Records the new managers. The job continues until the hosts have reconnected."""
     cluster = context.records.the_cluster()
+    if set(request.managers) != set(cluster.new_managers) & context.records.nodes.keys():
+        return  # the change was replaced or cancelled during its last step
     managers = request.managers if len(request.managers) > 1 else ()
-    changed = msgspec.structs.replace(cluster, managers=managers, new_managers=())
+    changed = msgspec.structs.replace(
+        cluster, managers=managers, new_managers=(), abandoned_managers=()
+    )
     context.records.put(changed)
     _set_roles(context, request.managers)
     names = ", ".join(request.managers)

@@ -34,7 +34,7 @@ from vastskyd.manager.rules import certificates
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.protocol.certificates import IssueCertificate, NoteCertificates
-from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers
+from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
 from vastskyd.model.record import Record
 
 Command = Callable[[PlanningContext, Any], Record | None]
@@ -126,5 +126,6 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         IssueCertificate: lambda context, request: join.issue_certificate(context, issuer, request),
         NoteCertificates: certificates.note_certificates,
         NoteManagers: managers.note_managers,
+        NoteManagerStep: managers.note_step,
         KeepCa: managers.keep_ca,
     }

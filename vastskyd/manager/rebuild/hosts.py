@@ -91,6 +91,7 @@ class HostRecords:
                 manager=found.manager,
                 managers=(),
                 new_managers=(),
+                abandoned_managers=(),
                 encryption=found.encryption,
             )
         self._transaction.put(found)

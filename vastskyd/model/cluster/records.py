@@ -124,6 +124,7 @@ class Cluster(SparseRecord):
         "transport": 1,
         "managers": 1,
         "new_managers": 1,
+        "abandoned_managers": 3,
         "key_id": 2,
         "cache": 2,
     }
@@ -141,6 +142,8 @@ class Cluster(SparseRecord):
     """All managers, if there are several. `manager` is the leader."""
     new_managers: tuple[NodeId, ...] = ()
     """The requested managers, while they differ from the current ones."""
+    abandoned_managers: tuple[NodeId, ...] = ()
+    """The managers of replaced requests. They keep the role meanwhile, because they may vote."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The cache mode of new volumes."""
     key_id: str = ""

@@ -3,13 +3,21 @@
 from collections.abc import Mapping
 
 from vastskyd.model.api.requests import ChangeRequest
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import JobId, NodeId
 
 
 class NoteManagers(ChangeRequest):
     """Records that these nodes are the managers now. Answer: Done."""
 
     managers: tuple[NodeId, ...]
+
+
+class NoteManagerStep(ChangeRequest):
+    """Records what the job of a change of managers waits for. Answer: Done."""
+
+    job: JobId
+    message: str
+    hint: str
 
 
 class KeepCa(ChangeRequest):

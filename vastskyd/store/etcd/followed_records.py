@@ -60,6 +60,7 @@ class FollowedRecords:
         self._gateway = gateway
         self._records: dict[tuple[str, str], bytes] = {}
         self._revision = 0
+        self._cluster = ""
         self._changed = threading.Condition()
         self._stopped: threading.Event | None = None
 
@@ -103,17 +104,19 @@ class FollowedRecords:
         """Reads all records, if this has not been done."""
         if self._revision:
             return
-        revision = self._gateway.call("kv/range", {"key": encoded(HEAD)})["header"]["revision"]
+        header = self._gateway.call("kv/range", {"key": encoded(HEAD)})["header"]
+        revision = header["revision"]
         found = {
             (kind, name): content for kind, name, content in read_records(self._gateway, revision)
         }
         with self._changed:
             if not stopped.is_set():
                 self._records, self._revision = found, int(revision)
+                self._cluster = header["cluster_id"]
 
     def _follow(self, stopped: threading.Event) -> bool:
         """Applies changes until the watch is idle. Returns False if all records must be read again,
-        because etcd has compacted the next revisions."""
+        because etcd has compacted the next revisions, or was founded again."""
         request = {
             "key": encoded(_ALL),
             "range_end": encoded(_ALL_END),
@@ -123,7 +126,7 @@ class FollowedRecords:
             with self._changed:
                 if stopped.is_set():
                     return False
-                if answer.get("canceled"):
+                if answer.get("canceled") or answer["header"]["cluster_id"] != self._cluster:
                     self._revision = 0
                     return False
                 for event in answer.get("events", []):

@@ -14,8 +14,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from vastskyd.model.errors import ConflictError, UnreachableError
+from vastskyd.ports.shared_records import SharedLimits
 
-ANSWER_TIMEOUT_S: Final = 2.0
+_DOWN_HINT: Final = "see `systemctl status vastsky-etcd` and `journalctl -u vastsky-etcd` there"
+_SLOW_HINT: Final = (
+    "a majority of the managers must run vastsky-etcd.service and reach each other; if their CPUs"
+    " or system disks are slow, raise timeouts.dead_after_s on each and restart vastskyd"
+)
 # Statuses that mean that etcd rejected the request, so a retry would not help.
 _REFUSED: Final = (
     HTTPStatus.BAD_REQUEST,
@@ -42,30 +47,36 @@ class _UnixConnection(http.client.HTTPConnection):
 class Gateway:
     """An etcd client. It is thread-safe, because each call opens its own connection."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, limits: SharedLimits | None = None) -> None:
+        self.limits = limits or SharedLimits()
         self._path = path
 
-    def call(self, method: str, body: Json, timeout_s: float = ANSWER_TIMEOUT_S) -> Json:
+    def call(self, method: str, body: Json, timeout_s: float = 0.0) -> Json:
         """Returns the answer. Raises UnreachableError if there is none, and ConflictError if etcd
-        refuses the request."""
+        refuses the request. `timeout_s` can only extend the usual limit."""
+        timeout_s = max(timeout_s, self.limits.answer_s)
         connection = _UnixConnection(self._path, timeout_s)
         try:
             connection.request("POST", f"/v3/{method}", json.dumps(body))
             response = connection.getresponse()
             answer: Json = json.loads(response.read())
+        except TimeoutError as error:
+            message = f"etcd did not answer within {timeout_s:.0f} s"
+            raise UnreachableError(message, hint=_SLOW_HINT) from error
+        except (FileNotFoundError, ConnectionError) as error:
+            raise UnreachableError("etcd is not running", hint=_DOWN_HINT) from error
         except (OSError, http.client.HTTPException, ValueError) as error:
-            raise UnreachableError(
-                f"etcd does not answer on this host: {error or type(error).__name__}",
-                hint="see `systemctl status vastsky-etcd` and `journalctl -u vastsky-etcd`",
-            ) from error
+            raise UnreachableError(f"etcd cannot be used: {error}", hint=_DOWN_HINT) from error
         finally:
             connection.close()
         if response.status == HTTPStatus.OK:
             return answer
         message = f"etcd: {answer.get('message') or answer.get('error')}"
+        if message.endswith("unhealthy cluster"):  # usual between two changes of the membership
+            message = "etcd waits until its members have been connected for 5 s"
         if response.status in _REFUSED:
             raise ConflictError(message)
-        raise UnreachableError(message)
+        raise UnreachableError(message, hint=_SLOW_HINT)
 
     def watch(self, request: Json, silent_s: float) -> Iterator[Json]:
         """Yields the responses of a watch until none has arrived for `silent_s`. Raises

@@ -1,19 +1,19 @@
 """Elects the leading manager, using an etcd key with a lease."""
 
 import contextlib
+import math
 import threading
 import time
 from typing import Final
 
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
-from vastskyd.ports.shared_records import LEAD_S
 from vastskyd.store.etcd.gateway import Gateway, decoded, encoded
 
 LEADER: Final = "/vastsky/leader"
 _RENEWAL_INTERVAL_S: Final = 1.0
 # A new leader reads all records before it calls `claim` again.
-_UNCLAIMED_MOST_S: Final = 30.0
+_UNCLAIMED_LEASES: Final = 6
 
 
 class Lead:
@@ -23,6 +23,7 @@ class Lead:
         self._node = node
         self._gateway = gateway
         self._lease = ""
+        self._lease_s = math.ceil(gateway.limits.lease_s)
         self._claimed_s = 0.0
         self._resigned = threading.Event()
         self._renewing: threading.Thread | None = None
@@ -35,8 +36,8 @@ class Lead:
             if leader != self._node:
                 return leader
         if not found or found[0].get("lease") != self._lease:
-            # There is no leader, or this host was the leader before vastskyd restarted.
-            lease = self._gateway.call("lease/grant", {"TTL": int(LEAD_S)})["ID"]
+            # There is no leader, or the key is this host's reservation or from before a restart.
+            lease = self._gateway.call("lease/grant", {"TTL": self._lease_s})["ID"]
             if not self._put(lease, found[0]["mod_revision"] if found else "0"):
                 return NodeId("")
             self._lease = lease
@@ -63,7 +64,7 @@ class Lead:
     def _renew(self) -> None:
         """Renews the lease, and stops if the manager hangs and no longer calls `claim`."""
         while not self._resigned.wait(_RENEWAL_INTERVAL_S):
-            if time.monotonic() > self._claimed_s + _UNCLAIMED_MOST_S:
+            if time.monotonic() > self._claimed_s + _UNCLAIMED_LEASES * self._lease_s:
                 return
             with contextlib.suppress(VastskyError):
                 self._gateway.call("lease/keepalive", {"ID": self._lease})

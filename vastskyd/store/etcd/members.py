@@ -2,12 +2,15 @@
 ports.shared_records.ManagerMembers.
 
 The member has its own systemd unit, so it keeps running when vastskyd restarts. Its settings file
-exists only on hosts that have a member.
+exists only on hosts that have a member. The unit also needs a file of the same name in the runtime
+directory, which is written once the certificates are available.
 """
 
 import asyncio
+import contextlib
 import hashlib
 import logging
+import os
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -15,10 +18,12 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from vastskyd.model.cluster.records import Node
-from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError, VastskyError
+from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.ports.transport import Runner
-from vastskyd.store.etcd.gateway import Gateway, Json
+from vastskyd.store.etcd.gateway import Gateway, Json, encoded
+from vastskyd.store.etcd.lead import LEADER
+from vastskyd.store.identity_file import sync_directory
 
 log = logging.getLogger(__name__)
 
@@ -28,8 +33,7 @@ SETTINGS: Final = "etcd.env"
 PORT: Final = 8887
 _PROGRAM: Final = Path("/usr/bin/etcd")
 _SYSTEMCTL_TIMEOUT_S: Final = 45.0
-_START_TIMEOUT_S: Final = 30.0
-_POLL_S: Final = 0.2
+_RETRY_S: Final = 5.0
 _CERTIFICATES: Final = ("server-cert.pem", "ca-cert.pem")
 
 
@@ -50,6 +54,9 @@ class EtcdMembers:
         self._node = node
         self._addresses = addresses
         self._settings = directory / SETTINGS
+        self.limits = gateway.limits
+        self._timeouts = runtime_dir / SETTINGS
+        self._changing = asyncio.Lock()
         self._tls = runtime_dir / "tls"
         self._used = runtime_dir / "etcd-certificates"
         self._gateway = gateway
@@ -59,16 +66,11 @@ class EtcdMembers:
     def can_start(self) -> bool:
         return self._program.exists()
 
-    async def found(self) -> None:
-        await self._start(_membership({self._node: urls(self._addresses)}), is_first=True)
-        async with asyncio.timeout(_START_TIMEOUT_S):
-            while True:
-                try:
-                    await self._list()
-                except UnreachableError:
-                    await asyncio.sleep(_POLL_S)
-                else:
-                    return
+    async def found(self, token: str) -> None:
+        await self._start(_membership({self._node: urls(self._addresses)}), token)
+
+    async def reserve(self) -> None:
+        await self._call("kv/put", {"key": encoded(LEADER), "value": encoded(self._node)})
 
     async def members(self) -> Mapping[str, bool]:
         return {_addresses(each)[0]: not each.get("isLearner") for each in await self._list()}
@@ -78,8 +80,11 @@ class EtcdMembers:
         if all(set(node.addresses).isdisjoint(_addresses(each)) for each in members):
             request = {"peerURLs": urls(node.addresses), "isLearner": True}
             members = (await self._call("cluster/member/add", request))["members"]
-        # A member has no name until its first start.
-        return _membership({each.get("name") or node.id: each["peerURLs"] for each in members})
+        new = next(each["ID"] for each in members if set(node.addresses) & set(_addresses(each)))
+        # etcd matches the other members by their URLs. Their names carry the new member's id, so
+        # that a host that is added again has other settings, and deletes its old data.
+        others = {f"{each['ID']}-{new}": each["peerURLs"] for each in members if each["ID"] != new}
+        return _membership({**others, node.id: urls(node.addresses)})
 
     async def promote(self, address: str) -> bool:
         member = await self._member(address)
@@ -96,10 +101,13 @@ class EtcdMembers:
             await self._call("cluster/member/remove", {"ID": member["ID"]})
 
     async def start(self, membership: str) -> None:
-        await self._start(membership, is_first=False)
+        await self._start(membership)
 
     async def end(self) -> None:
         await self._systemctl("stop")
+        # A slow member fails to stop in time, and systemd refuses to clean a failed unit.
+        with contextlib.suppress(DeviceError):  # it is not loaded
+            await self._systemctl("reset-failed")
         await self._systemctl("clean", "--what=state")
         self._settings.unlink(missing_ok=True)
 
@@ -109,38 +117,47 @@ class EtcdMembers:
             await self.end()
 
     async def follow_certificates(self, changed: asyncio.Event) -> None:
-        """Restarts the member whenever the host's certificates change. Runs until cancelled."""
+        """Starts the member, and restarts it when the certificates change. Runs until cancelled."""
         while True:
             changed.clear()
             try:
                 await self.use_certificates()
             except (VastskyError, OSError) as error:
-                log.warning("etcd continues with its old certificates: %s", error)
-            await changed.wait()
+                log.warning("cannot start etcd with the current certificates: %s", error)
+                await asyncio.sleep(_RETRY_S)
+            else:
+                await changed.wait()
 
     async def use_certificates(self) -> None:
-        """Restarts the member if the certificates have changed, because it only has copies."""
-        if not self._settings.exists():
-            return
-        found = self._certificates()
-        if not self._used.exists() or self._used.read_text("ascii") != found:
-            await self._systemctl("try-restart")
-            self._used.write_text(found, "ascii")
+        async with self._changing:
+            if self._settings.exists():
+                await self._start_unit()
+
+    async def _start_unit(self) -> None:
+        """Restarts a running member only if it has other certificates or timeouts. Does not wait,
+        because a member only becomes ready when it has a majority."""
+        # The heartbeat interval stays, so that members with different timeouts work together.
+        timeouts = f"ETCD_ELECTION_TIMEOUT={self.limits.election_s * 1000:.0f}\n"
+        found = timeouts + self._certificates()
+        if self._used.exists() and self._used.read_text("utf-8") == found:
+            await self._systemctl("start", "--no-block")
+        else:
+            _write(self._timeouts, timeouts)
+            await self._systemctl("restart", "--no-block")
+            _write(self._used, found)
 
     def _certificates(self) -> str:
         content = b"".join((self._tls / name).read_bytes() for name in _CERTIFICATES)
         return hashlib.sha256(content).hexdigest()
 
-    async def _start(self, membership: str, *, is_first: bool) -> None:
+    async def _start(self, membership: str, token: str = "") -> None:
         """Starts the unit. Data of an earlier member with other settings is deleted first."""
-        text = _settings(self._node, self._addresses, membership, is_first=is_first)
-        if not self._settings.exists() or self._settings.read_text("utf-8") != text:
-            await self.end()
-            try:
-                self._settings.write_text(text, "utf-8")
-            except OSError as error:
-                raise DeviceError(f"{self._settings}: {error.strerror}") from error
-        await self._systemctl("start", "--no-block")
+        text = _settings(self._node, self._addresses, membership, token)
+        async with self._changing:
+            if not self._settings.exists() or self._settings.read_text("utf-8") != text:
+                await self.end()
+                await asyncio.to_thread(_write, self._settings, text)
+            await self._start_unit()
 
     async def _systemctl(self, *words: str) -> None:
         await self._run(("systemctl", *words, UNIT), _SYSTEMCTL_TIMEOUT_S)
@@ -154,6 +171,17 @@ class EtcdMembers:
 
     async def _call(self, method: str, body: Json) -> Any:
         return await asyncio.to_thread(partial(self._gateway.call, method, body))
+
+
+def _write(path: Path, text: str) -> None:
+    try:
+        with path.open("w", encoding="utf-8") as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file.fileno())
+        sync_directory(path.parent)
+    except OSError as error:
+        raise DeviceError(f"{path}: {error.strerror}") from error
 
 
 def urls(addresses: Sequence[str]) -> list[str]:
@@ -171,7 +199,7 @@ def _membership(members: Mapping[str, Sequence[str]]) -> str:
     return ",".join(f"{name}={url}" for name in sorted(members) for url in members[name])
 
 
-def _settings(node: NodeId, addresses: tuple[str, ...], membership: str, *, is_first: bool) -> str:
+def _settings(node: NodeId, addresses: tuple[str, ...], membership: str, token: str) -> str:
     """Returns the unit's environment file. etcd reads options from ETCD_ variables."""
     own = ",".join(urls(addresses))
     values = {
@@ -179,6 +207,8 @@ def _settings(node: NodeId, addresses: tuple[str, ...], membership: str, *, is_f
         "LISTEN_PEER_URLS": own,
         "INITIAL_ADVERTISE_PEER_URLS": own,
         "INITIAL_CLUSTER": membership,
-        "INITIAL_CLUSTER_STATE": "new" if is_first else "existing",
+        "INITIAL_CLUSTER_STATE": "new" if token else "existing",
     }
+    if token:
+        values["INITIAL_CLUSTER_TOKEN"] = token
     return "".join(f"ETCD_{name}={value}\n" for name, value in values.items())

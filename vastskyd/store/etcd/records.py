@@ -31,11 +31,7 @@ T = TypeVar("T")
 
 _PUT_AT_ONCE: Final = 1000
 _READ_TIMEOUT_S: Final = 30.0
-# etcd elects another leader within 2 s. A commit waits for that.
-_COMMIT_TIMEOUT_S: Final = 5.0
 _AGAIN_S: Final = 0.1
-# A standby's copy of the records normally catches up within milliseconds.
-_FOLLOW_TIMEOUT_S: Final = 2.0
 _FULL: Final = "database space exceeded"
 
 Puts = tuple[tuple[str, str, bytes], ...]
@@ -47,6 +43,7 @@ class EtcdRecords:
 
     def __init__(self, node: NodeId, gateway: Gateway, database: Path) -> None:
         """`database` is the SQLite file that this host would use as a single manager."""
+        self.limits = gateway.limits
         self._database = database
         self._gateway = gateway
         self._node = node
@@ -100,7 +97,7 @@ class EtcdRecords:
         mark = secrets.token_bytes(16)
         put = {"key": encoded(HEAD), "value": encoded(mark)}
         head = self._gateway.call("kv/put", put)["header"]["revision"]
-        rows = self._followed.at(int(head), _FOLLOW_TIMEOUT_S)
+        rows = self._followed.at(int(head), self.limits.answer_s)
         self._followed.stop()
         if rows is None:
             rows = list(read_records(self._gateway, head))
@@ -157,7 +154,7 @@ class EtcdStore:
         Only the mark shows whether a commit was applied: etcd also applies the one that it
         reports as exceeding its quota (quotaApplierV3 in its source).
         """
-        ends_s = time.monotonic() + _COMMIT_TIMEOUT_S
+        ends_s = time.monotonic() + self._gateway.limits.lease_s
         while True:
             try:
                 answer = self._transact(request)

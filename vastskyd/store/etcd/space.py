@@ -43,8 +43,8 @@ def reclaim_space(gateway: Gateway) -> bool:
     if own not in raised:
         return False
     try:
-        revision = header["revision"]
-        gateway.call("kv/compaction", {"revision": revision, "physical": True})
+        request = {"revision": header["revision"], "physical": True}
+        gateway.call("kv/compaction", request, _DEFRAGMENT_TIMEOUT_S)
     except ConflictError:  # another member was faster
         pass
     gateway.call("maintenance/defragment", {}, _DEFRAGMENT_TIMEOUT_S)
