@@ -1,4 +1,5 @@
 import os
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -18,10 +19,13 @@ def program_environment(tmp_path_factory):
 
 
 @pytest.fixture
-def programs(program_environment, monkeypatch):
+def programs(program_environment, monkeypatch, tmp_path_factory):
     """Provides restic and pyfuse3, and checks that the test leaves nothing behind."""
     for name, value in program_environment.items():
         monkeypatch.setenv(name, value)
+    # The sandbox allows the temporary directory, which must not contain the test's other files.
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path_factory.mktemp("scratch")))
+    monkeypatch.setenv("TMPDIR", tempfile.gettempdir())
     before = set(children())
     yield
     assert set(children()) <= before

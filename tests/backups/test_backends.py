@@ -102,11 +102,12 @@ def sftp(volume):
 
 
 @pytest.fixture
-def rest_server(volume):
+def rest_server(volume, request):
     port, users = free_port(), volume.directory / "htpasswd"
     users.write_bytes(b"user:{SHA}" + base64.b64encode(hashlib.sha1(b"rest secret").digest()))
     argv = ["timeout", "600", backup_programs.unpacked() / "usr/bin/restic-rest-server"]
     argv += [f"--listen=127.0.0.1:{port}", f"--path={volume.folder}", f"--htpasswd-file={users}"]
+    argv += getattr(request, "param", ())
     url = f"rest:http://127.0.0.1:{port}"
     with serving(argv, port) as server:
         access = BackupAccess(
@@ -230,6 +231,21 @@ def test_server_fails_during_a_restore(volume, rest_server, fault):
     backup = volume.back_up()
     with pytest.raises(UnreachableError):
         Target(access, patience_s=3).restore(backup, lambda *_: os.killpg(server.pid, fault))
+
+
+@pytest.mark.parametrize("rest_server", [["--append-only"]], indirect=True)
+def test_append_only_server_fails_each_removal(volume, rest_server):
+    first, second = volume.back_up(), volume.back_up()
+    (volume.repository / "data/ab" / ("ab" * 32)).write_bytes(b"an unused pack")
+    volume.use(rest_server[0])
+    for operation in (
+        lambda: volume.target.delete(first),
+        lambda: volume.target.apply_retention(volume.id, Retention(last=1)),
+        lambda: volume.target.prune(volume.id),
+    ):
+        with pytest.raises(DeniedError):
+            operation()
+    volume.check(first, second)
 
 
 def test_slow_writer_is_not_mistaken_for_a_silent_target(volume):

@@ -282,13 +282,42 @@ def test_missing_directory_does_not_restore_as_zeros(volume):
     assert list(restored.values()) == list(volume.blocks.values())
 
 
-def test_damaged_snapshot_file_does_not_hide_other_backups(volume, good):
-    path = volume.repository / "snapshots" / volume.back_up().id
+@pytest.mark.parametrize("length", [0, 300])
+def test_damaged_snapshot_file_is_named_and_hides_no_other_backup(volume, good, length):
+    volume.use(volume.access, cache_dir=volume.directory / "cache")
+    target, newest = volume.target, volume.back_up()
+    (path := volume.repository / "snapshots" / newest.id).write_bytes(bytes(length))
+    listed, (problem,) = target.readable_backups(volume.id, "data", "nas")
+    assert listed == [good] == [target.find(good.name)]
+    assert newest.id in problem.message
+    for operation in (target.find, target.verify, target.repair, target.prune):
+        with pytest.raises(DamagedError, match=f"{volume.id}/snapshots/{newest.id}"):
+            operation(volume.id)
     path.unlink()
-    path.write_bytes(bytes(300))
+    target.verify(volume.id)
+
+
+def test_repair_does_not_rely_on_cached_metadata(volume):
+    volume.use(volume.access, cache_dir=volume.directory / "cache")
+    volume.write(0)
+    volume.back_up()
+    for path in volume.repository.glob("index/*"):
+        path.write_bytes(bytes(path.stat().st_size))
+    assert volume.target.repair(volume.id) == []
+    volume.target.verify(volume.id)
+
+
+def test_damaged_lock_is_removed(volume, good):
+    (volume.repository / "locks" / ("ab" * 32)).write_bytes(bytes(150))
+    volume.check(good, volume.back_up())
+    assert not volume.locks()
+
+
+def test_damaged_lock_beside_a_live_one_stays_and_allows_a_restore(volume, good):
+    volume.add_lock({"time": datetime.now(UTC).isoformat(), "hostname": "other", "pid": 7})
+    (volume.repository / "locks" / ("ab" * 32)).write_bytes(bytes(150))
     volume.check(good)
-    with pytest.raises(DamagedError):
-        volume.target.verify(volume.id)
+    assert len(volume.locks()) == 2
 
 
 def test_repository_without_config_is_not_overwritten(volume, good):

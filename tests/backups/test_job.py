@@ -141,6 +141,17 @@ def test_unreadable_repository_is_reported_once_and_hides_no_other(
     assert f"cannot list the backups of broken ({other.id})" in " ".join(listed.stderr.split())
 
 
+def test_damaged_catalog_entry_is_reported(volume: Volume) -> None:
+    back_up(volume, 1, b"x")
+    (entry,) = volume.folder.glob("catalog/snapshots/*")
+    entry.write_bytes(bytes(300))
+    assert entry.name in run(volume, Operation.LIST, limit=9).unreadable[0].message
+    assert extract(volume.access.url, "--list").exit_code
+    for operation in (Operation.FIND, Operation.VERIFY):
+        assert entry.name in run(volume, operation, selector="data").message
+    assert run(volume, Operation.FIND, selector=volume.id).backups
+
+
 def test_program_takes_its_secrets_from_the_credential(
     volume: Volume, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -159,7 +170,7 @@ def test_program_takes_its_secrets_from_the_credential(
         done = subprocess.run(command, capture_output=True, text=True, check=True)
         results.append(msgspec.json.decode((directory / "status").read_bytes(), type=RunStatus))
         assert password not in f"{done.stdout}{done.stderr}{results}"
-    assert results[0].message == "opened the existing catalog"
+    assert results[0].message.startswith("opened the existing catalog (")
     assert "password" in results[1].message
     assert results[1].error_code
 

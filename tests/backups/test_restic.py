@@ -1,27 +1,36 @@
 """Tests the checks before restic starts, and the handling of its output, without the real one."""
 
 import os
+import tempfile
 
 import pytest
 
 from tests.backups.test_access import SFTP
-from tests.backups.volume import PASSWORD, Volume
-from tests.requirements import require_program
+from tests.backups.volume import PASSWORD, VOLUME_ID, Volume
+from tests.requirements import require_program, require_root
 from vastskyd.backups.failures import explain, message_of
+from vastskyd.backups.sandbox import landlock_version
 from vastskyd.backups.target import Target
 from vastskyd.backups.values import VolumeInfo
 from vastskyd.model.backup_access import BackupAccess
-from vastskyd.model.errors import DamagedError, DeniedError, DeviceError, InvalidError, NoSpaceError
+from vastskyd.model.errors import (
+    DamagedError,
+    DeniedError,
+    DeviceError,
+    InvalidError,
+    NoSpaceError,
+    UnreachableError,
+)
 
 
 @pytest.fixture
 def install(tmp_path, monkeypatch):
-    def script(commands, version="0.18.0"):
+    def script(commands, version="0.18.0", **options):
         path = tmp_path / "restic"
         path.write_text(f'#!/bin/sh\n[ "$1" != version ] || exec echo restic {version}\n{commands}')
         path.chmod(0o755)
         monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-        return Volume(tmp_path).target
+        return Target(BackupAccess(url=str(tmp_path), password=PASSWORD), **options)
 
     return script
 
@@ -61,6 +70,46 @@ def test_failed_listing_is_not_an_empty_one(install):
     target = install("echo 'could not load snapshots: input/output error' >&2; echo []")
     with pytest.raises(DeviceError, match="input/output error"):
         target.volumes()
+
+
+def test_verification_without_a_result_fails(install):
+    with pytest.raises(DeviceError, match="did not complete"):
+        install("exit 0").verify(VOLUME_ID)
+
+
+def test_errors_name_the_folder(install, tmp_path):
+    with pytest.raises(DeviceError, match=f"open {tmp_path}/catalog"):
+        install('echo "open $RESTIC_REPOSITORY" >&2; exit 1').check()
+
+
+RETRY = "echo 'Save(<data/1>) returned error, retrying after 1s: connection reset' >&2"
+
+
+@pytest.mark.long
+def test_retry_that_makes_progress_may_take_long(install):
+    transfer = "for i in $(seq 30); do printf '%100000s' '' >/dev/null; sleep .1; done"
+    install(f"{RETRY}; {transfer}; echo []", patience_s=2).check()
+    failing = transfer.replace("sleep", f"{RETRY}; sleep")
+    with pytest.raises(UnreachableError, match="connection reset"):
+        install(f"{failing}; echo []", patience_s=2).check()
+
+
+def test_confined_restic_has_only_one_capability(install, tmp_path):
+    require_root("have capabilities")
+    install(f"grep CapPrm /proc/self/status >{tmp_path}/out; echo []", confined=True).check()
+    assert int((tmp_path / "out").read_text().split()[1], 16) == 2  # CAP_DAC_OVERRIDE
+
+
+@pytest.mark.skipif(not landlock_version(), reason="the kernel lacks Landlock")
+@pytest.mark.parametrize("command", ["cat {}/file", "tee {}/file", "mkdir {}/new", "rm {}/file"])
+def test_confined_restic_reaches_no_other_files(install, tmp_path_factory, monkeypatch, command):
+    other = tmp_path_factory.mktemp("other")
+    (other / "file").touch()
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path_factory.mktemp("scratch")))
+    script = f"{command.format(other)} && echo []"
+    with pytest.raises(DeniedError, match="Permission denied"):
+        install(script, confined=True).check()
+    install(script).check()
 
 
 def test_endless_output_is_refused(install, monkeypatch):

@@ -36,7 +36,9 @@ class Volume:
 
     def use(self, access, **options):
         self.access = access
-        self.target = Target(access, **options)
+        if "cache_dir" in options:  # as systemd does
+            options["cache_dir"].mkdir(exist_ok=True)
+        self.target = Target(access, confined=True, **options)
 
     def with_repositories(self, empty: Path):
         """Copies an empty repository, which is much faster than creating one."""

@@ -20,6 +20,8 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 
+NO_REPOSITORY_STATUS: Final = 10
+NOT_REMOVED: Final = r"unable to remove \S+ from the repository"
 _DETAIL_LENGTH_MAX: Final = 400
 
 
@@ -29,6 +31,10 @@ class NoRepositoryError(NotFoundError):
 
 class NotWritableError(DeniedError):
     """The target refused an operation, and may still allow reading."""
+
+
+class DamagedLockError(BusyError):
+    """restic cannot read a lock, which then blocks all others and never expires."""
 
 
 class _Cause(NamedTuple):
@@ -99,6 +105,12 @@ _DAMAGED: Final = _Cause(
 )
 _OTHERS: Final = (
     _Cause(
+        r"invalid lock file|unable to create lock.*(ciphertext verification|nonce is invalid)",
+        DamagedLockError,
+        "has a damaged lock",
+        "try again when the target is writable, and no other operation uses these backups",
+    ),
+    _Cause(
         r"already contains (keys|snapshots)",
         DamagedError,
         "has a repository without its config file",
@@ -106,11 +118,12 @@ _OTHERS: Final = (
     ),
     _Cause(r"no matching ID found", NotFoundError, "no longer has this backup", "list the backups"),
     _UNREACHABLE,
+    _Cause(NOT_REMOVED, NotWritableError, "did not delete a file", "check if it is append-only"),
     _DAMAGED,
 )
 # From "Exit codes" in restic's manual.
 _BY_STATUS: Final = {
-    10: _Cause(
+    NO_REPOSITORY_STATUS: _Cause(
         "",
         NoRepositoryError,
         "has no backup catalog",
@@ -134,7 +147,9 @@ def is_permanent(access: BackupAccess, line: str) -> bool:
 
 def is_about_locking(error: VastskyError) -> bool:
     """Whether restic could not lock the repository, and has therefore done nothing."""
-    return bool(re.search(r"<lock/|unable to create lock|is locked by another", error.message))
+    return bool(
+        re.search(r"<lock/|unable to create lock|is locked by another|damaged lock", error.message)
+    )
 
 
 def explain(access: BackupAccess, status: int | None, lines: Sequence[str]) -> VastskyError:

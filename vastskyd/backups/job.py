@@ -68,7 +68,7 @@ def main(directory: Path) -> int:
         sys.stderr.write(f"cannot read {error.filename}: {error.strerror}\n")
         return 1
     cache = os.environ.get("CACHE_DIRECTORY")
-    target = Target(access, Path(cache) if cache else None, cancel)
+    target = Target(access, Path(cache) if cache else None, cancel, confined=True)
     status = BackupJob(directory, given, target, cancel).run()
     if status.error_code:
         sys.stderr.write(f"{given.work.operation} on {given.work.target}: {status.message}\n")
@@ -148,7 +148,9 @@ class BackupJob:
         if self._work.existing:
             self._target.check()
         created = not self._work.existing and self._target.initialize()
-        self._set(message="created a new catalog" if created else "opened the existing catalog")
+        message = "created a new catalog" if created else "opened the existing catalog"
+        location = self._target.location()
+        self._set(message=f"{message} ({location})" if location else message)
 
     def _back_up(self) -> None:
         work, volume = self._work, _volume(self._work)
@@ -221,6 +223,8 @@ class BackupJob:
     def _repositories(self) -> list[str]:
         if found := sorted(self._selected()):
             return found
+        for damage in self._target.catalog_damage(self._work.target):
+            raise DamagedError(damage.message, hint=damage.hint)
         raise NotFoundError(
             f"target {self._work.target} has no backups of volume {self._work.selector}",
             hint="`vastskyctl backup list` shows the backups",
@@ -261,6 +265,8 @@ class BackupJob:
         """A page token is a volume's name and id, and the number of the last backup on the page."""
         after, limit = self._work.after, self._work.limit
         volumes = sorted(f"{name} {volume_id}" for volume_id, name in self._selected().items())
+        if not after:
+            self._set(unreadable=tuple(self._target.catalog_damage(self._work.target)))
         later = [each for each in volumes if f"{each} ~" > after]
         page: list[tuple[str, Backup]] = []
         more = ""

@@ -37,6 +37,8 @@ class Listing:
 
     complete: list[Backup] = field(default_factory=list)
     incomplete: list[Backup] = field(default_factory=list)
+    unreadable: list[str] = field(default_factory=list)
+    """The paths of damaged snapshot files, each of which may have been a backup."""
 
     def next_number(self) -> int:
         return 1 + max((each.number for each in (*self.complete, *self.incomplete)), default=0)

@@ -16,7 +16,7 @@ from pathlib import Path
 from threading import Event
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from vastskyd.backups.failures import explain, is_permanent, message_of
+from vastskyd.backups.failures import NOT_REMOVED, explain, is_permanent, message_of
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.errors import CancelledError, VastskyError
 from vastskyd.model.units import KIB, MIB
@@ -31,6 +31,8 @@ _LINE_MAX_BYTES: Final = 8 * KIB
 # Less I/O and CPU time than this within the time limit counts as no progress.
 _ACTIVE_BYTES: Final = 64 * KIB
 _ACTIVE_CPU_SHARE: Final = 0.02
+# On a slow link, a single retry can take longer than the time limit.
+_ATTEMPTS_MIN: Final = 5
 # The reports of internal/backend/retry.
 _RETRY: Final = re.compile(r"(\w+\(.*?\)) (returned error, retrying|operation successful|failed:)")
 
@@ -47,6 +49,8 @@ class Limits:
     cancel: Event
     patience_s: float
     """How long the target may fail or stay silent. restic itself retries for 15 minutes."""
+    confined: bool = False
+    """Whether restic runs in the sandbox."""
 
     def check_cancelled(self) -> None:
         if self.cancel.is_set():
@@ -63,6 +67,7 @@ class Process(io.RawIOBase):
         limits: Limits,
         waits_for_source: Callable[[], bool],
         ssh_log: str,
+        location: str,
     ) -> None:
         assert child.stdout and child.stderr  # noqa: S101, PT018 - for mypy
         self._child = child
@@ -70,6 +75,7 @@ class Process(io.RawIOBase):
         self._limits = limits
         self._waits_for_source = waits_for_source
         self._ssh_log = ssh_log
+        self._location = location
         self._output, self._errors = child.stdout.fileno(), child.stderr.fileno()
         with suppress(OSError):
             fcntl.fcntl(self._output, fcntl.F_SETPIPE_SZ, MIB)
@@ -79,7 +85,7 @@ class Process(io.RawIOBase):
             self._poll.register(fd, select.POLLIN)
         self.messages: deque[str] = deque(maxlen=_LINES_MAX)
         self._partial_line = b""
-        self._failing_since_s: dict[str, float] = {}
+        self._failures: dict[str, tuple[float, int]] = {}
         self._piped_bytes = 0
         self._usage = _Usage(0, 0, 0)
         self._active_s = self._checked_s = time.monotonic()
@@ -104,14 +110,17 @@ class Process(io.RawIOBase):
                 self._at_end(self._output)
         return 0
 
-    def finish(self, *accepted: int) -> None:
+    def finish(self, *accepted: int) -> int:
         """Discards the remaining output, and raises an error unless restic exits with 0 or one of
         the accepted statuses."""
         while self.read(64 * KIB):
             pass
         self.close()
-        if self._child.returncode not in (0, *accepted):
-            raise self._failure(self._child.returncode)
+        status = self._child.returncode
+        # `forget` and `prune` exit with 0 after a failed removal.
+        if status not in (0, *accepted) or any(re.match(NOT_REMOVED, m) for m in self.messages):
+            raise self._failure(status)
+        return status
 
     def close(self) -> None:
         """On SIGTERM restic removes its lock, provided that its output does not block."""
@@ -147,7 +156,7 @@ class Process(io.RawIOBase):
         self._partial_line = rest[:_LINE_MAX_BYTES]
         for raw in lines:
             if line := message_of(raw[:_LINE_MAX_BYTES]):
-                self._note(line)
+                self._note(line.replace(f"{self._location}/", f"{self._access.url.rstrip('/')}/"))
 
     def _note(self, line: str) -> None:
         self.messages.append(line)
@@ -157,10 +166,13 @@ class Process(io.RawIOBase):
         if outcome == "returned error, retrying":
             if is_permanent(self._access, line):
                 raise explain(self._access, None, [line])
-            if len(self._failing_since_s) < _LINES_MAX:
-                self._failing_since_s.setdefault(operation, time.monotonic())
+            first_s, count = self._failures.pop(operation, (time.monotonic(), 0))
+            if count + 1 >= _ATTEMPTS_MIN and time.monotonic() - first_s > self._limits.patience_s:
+                raise self._failure(None)
+            if len(self._failures) < _LINES_MAX:
+                self._failures[operation] = (first_s, count + 1)
             return
-        self._failing_since_s.pop(operation, None)
+        self._failures.pop(operation, None)
         if outcome == "operation successful":  # its errors must not explain a later failure
             others = [each for each in self.messages if not each.startswith(operation)]
             self.messages = deque(others, maxlen=_LINES_MAX)
@@ -184,7 +196,7 @@ class Process(io.RawIOBase):
                 or self._waits_for_source()
             ):
                 self._usage, self._active_s = usage, now_s
-        if now_s - min([self._active_s, *self._failing_since_s.values()]) > patience_s:
+        if now_s - self._active_s > patience_s:
             raise self._failure(None)
 
 

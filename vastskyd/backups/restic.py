@@ -6,16 +6,19 @@ import re
 import shutil
 import socket
 import subprocess
+import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
 
-from vastskyd.backups.failures import NotWritableError, explain, is_about_locking
+from vastskyd.backups import sandbox
+from vastskyd.backups.failures import DamagedLockError, NotWritableError, explain, is_about_locking
+from vastskyd.backups.folder import hold, on_folder
 from vastskyd.backups.listing import Snapshot, decode_snapshots
 from vastskyd.backups.process import Limits, Process
 from vastskyd.model.backup_access import BackupAccess, target_kind
@@ -25,6 +28,7 @@ from vastskyd.model.errors import (
     DamagedError,
     DeviceError,
     NoSpaceError,
+    NotFoundError,
 )
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
@@ -35,6 +39,9 @@ _LOCKS_MAX: Final = 64
 _LOCK_LIFETIME: Final = timedelta(minutes=30)
 _INHERITED: Final = ("PATH", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "GOMAXPROCS")
 _PROXIES: Final = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
+_OWN_FILES: Final = "/proc/self/fd"
+# Unless another operation has just removed the file.
+_SKIPPED: Final = re.compile(r'Ignoring "([0-9a-f]{64})": (?!.*(does not exist|no such file))')
 
 T = TypeVar("T")
 
@@ -45,6 +52,25 @@ class _Lock(Record):
     time: datetime
 
 
+class _Files(ExitStack):
+    """The descriptors that restic inherits."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.fds: list[int] = []
+
+    def inherit(self, fd: int) -> str:
+        self.callback(os.close, fd)
+        self.fds.append(fd)
+        return f"{_OWN_FILES}/{fd}"
+
+    def secret(self, text: str) -> str:
+        path = self.inherit(fd := os.memfd_create("secret"))
+        os.fchmod(fd, 0o600)
+        os.write(fd, f"{text}\n".encode())
+        return path
+
+
 class Repository:
     """The restic repository `name` below a target's URL."""
 
@@ -52,7 +78,7 @@ class Repository:
         self, access: BackupAccess, name: str, limits: Limits, cache_dir: Path | None
     ) -> None:
         self._access = access
-        self._url = f"{access.url.rstrip('/')}/{name}"
+        self._name = name
         self._limits = limits
         self._cache_dir = cache_dir
 
@@ -66,53 +92,64 @@ class Repository:
         # restic would hand the terminal to ssh. Otherwise a new session is avoided, because the
         # kernel schedules it as a group of its own, regardless of the caller's priority.
         uses_ssh = target_kind(self._access.url) == "sftp"
-        with ExitStack() as stack:
-            options, environment = self._settings(stack, version)
+        with _Files() as files:
+            # Only `init` would succeed in an empty mount point.
+            opening = partial(hold, needs_catalog=arguments[0] == "init")
+            folder = on_folder(self._access, self._limits, opening)
+            location = self._access.url.rstrip("/") if folder is None else files.inherit(folder)
+            options, environment = self._settings(files, version, location)
             # restic often exits before it has passed on why ssh failed (startClient in
             # internal/backend/sftp/sftp.go).
-            ssh_log = _memory_file(stack, "") if uses_ssh else os.devnull
-            if uses_ssh:
-                options.append(f"--option=sftp.args=-E{ssh_log} {self._ssh_arguments(stack)}")
+            ssh_log = files.secret("") if uses_ssh else os.devnull
+            wrapper = self._ssh_wrapper(files, ssh_log) if uses_ssh else ()
             try:
                 child = subprocess.Popen(
-                    ["setpriv", "--pdeathsig=TERM", "--", program, *options, *arguments],
+                    ["setpriv", "--pdeathsig=TERM", "--", *wrapper, program, *options, *arguments],
                     stdin=subprocess.DEVNULL,
                     stdout=subprocess.PIPE,
                     stderr=subprocess.PIPE,
                     cwd=cwd,
-                    env=environment | {"PWD": cwd},
+                    env=environment,
+                    pass_fds=files.fds,
+                    preexec_fn=self._sandbox(files, program, cwd, folder),  # noqa: PLW1509
                     start_new_session=uses_ssh,
                     process_group=None if uses_ssh else 0,
                 )
-            except OSError as error:
+            except (OSError, subprocess.SubprocessError) as error:
                 raise DeviceError(f"cannot start restic: {error}") from None
-            process = Process(child, self._access, self._limits, waits_for_source, ssh_log)
-            yield stack.enter_context(process)
+            yield files.enter_context(
+                Process(child, self._access, self._limits, waits_for_source, ssh_log, location)
+            )
 
     def run(self, *arguments: str, limit_bytes: int = OUTPUT_MAX_BYTES, cwd: str = "/") -> bytes:
         """Runs a command and returns its output."""
         with self.start(*arguments, cwd=cwd) as process:
             return read_all(process, limit_bytes)
 
-    def snapshots(self) -> list[Snapshot]:
-        with self.start("snapshots", "--json", "--no-lock") as process:
+    def ids(self, kind: str) -> set[str]:
+        """Returns the names of the target's snapshots or locks."""
+        output = self.run("list", kind, "--no-lock").decode(errors="replace")
+        return set(re.findall(r"(?m)^[0-9a-f]{64}$", output))
+
+    def snapshots(self, *ids: str) -> tuple[list[Snapshot], list[str]]:
+        """Returns the snapshots, and the paths below the target of those that cannot be read."""
+        with self.start("snapshots", "--json", "--no-lock", *ids) as process:
             output = read_all(process, OUTPUT_MAX_BYTES)
             # restic reports success with an empty list in this case (cmd/restic/find.go).
             if any(line.startswith("could not load snapshots") for line in process.messages):
                 raise explain(self._access, 1, process.messages)
-        return decode_snapshots(output)
+        skipped = sorted(found[1] for found in map(_SKIPPED.match, process.messages) if found)
+        return decode_snapshots(output), [f"{self._name}/snapshots/{each}" for each in skipped]
 
     def locking(self, action: Callable[[], T]) -> T:
-        """Runs an action that locks the repository, removing stale locks if they prevent it."""
-        try:
-            return action()
-        except BusyError as error:
-            if not is_about_locking(error) or not self._can_unlock():
-                raise
+        """Runs an action that locks the repository, removing stale and damaged locks if they
+        prevent it."""
+        for _ in ("stale", "damaged"):  # restic reports only the first that it finds
             try:
-                self.run("unlock")
-            except NotWritableError:
-                raise error from None
+                return action()
+            except BusyError as error:
+                if not is_about_locking(error) or not self._unlock(error):
+                    raise
         return action()
 
     def reading(self, action: Callable[[Sequence[str]], T]) -> T:
@@ -125,30 +162,54 @@ class Repository:
                 raise
         return action(("--no-lock",))
 
-    def _can_unlock(self) -> bool:
-        """`restic unlock` tests whether a local lock's process exists by sending it SIGHUP
+    def _unlock(self, error: BusyError) -> bool:
+        """Returns whether another attempt may succeed.
+
+        `restic unlock` tests whether a local lock's process exists by sending it SIGHUP
         (internal/restic/lock_unix.go). After a reboot, another program may have that PID."""
-        ids = re.findall(rb"^[0-9a-f]{64}$", self.run("list", "locks", "--no-lock"), re.MULTILINE)
-        if len(ids) > _LOCKS_MAX:
+        if len(ids := self.ids("locks")) > _LOCKS_MAX:
             return False
+        damaged = set()
         for each in ids:
             try:
-                encoded = self.run("cat", "lock", "--no-lock", each.decode(), limit_bytes=MIB)
+                encoded = self.run("cat", "lock", "--no-lock", each, limit_bytes=MIB)
                 lock = msgspec.json.decode(encoded, type=_Lock)
-            except (DamagedError, *DECODE_ERRORS):  # removed meanwhile, or restic ignores it too
+            except (DamagedError, NotFoundError, *DECODE_ERRORS):  # or removed meanwhile
+                damaged.add(each)
                 continue
             if lock.hostname == socket.gethostname() and _would_signal_stranger(lock):
                 return False
+        try:
+            self.run("unlock")
+            # restic has tried to read it for 35 s, so it is not still being written. While it
+            # exists, no other process can acquire a lock.
+            if isinstance(error, DamagedLockError):
+                if not self.ids("locks") <= damaged:
+                    return False
+                self.run("unlock", "--remove-all")
+        except NotWritableError:
+            return False
         return True
 
+    def _sandbox(
+        self, files: _Files, program: str, cwd: str, folder: int | None
+    ) -> Callable[[], None] | None:
+        if not self._limits.confined:
+            return None
+        certificates = ":".join(os.environ.get(f"SSL_CERT_{each}", "") for each in ("FILE", "DIR"))
+        readable = (program, cwd.rstrip("/"), *certificates.split(":"))
+        writable = (folder or "", tempfile.gettempdir(), str(self._cache_dir or ""))
+        return sandbox.prepare(files, filter(None, readable), filter(None, writable))
+
     def _settings(
-        self, stack: ExitStack, version: tuple[int, int]
+        self, files: _Files, version: tuple[int, int], location: str
     ) -> tuple[list[str], dict[str, str]]:
         """Returns restic's options and environment. No secret is an argument or a file on disk."""
         access = self._access
         environment = {name: os.environ.get(name, "") for name in (*_INHERITED, *_PROXIES)} | {
-            "RESTIC_REPOSITORY": self._url,
-            "RESTIC_PASSWORD_FILE": _memory_file(stack, access.password),
+            "PWD": "/proc/self/cwd",  # the view has no other path that restic may use
+            "RESTIC_REPOSITORY": f"{location}/{self._name}",
+            "RESTIC_PASSWORD_FILE": files.secret(access.password),
             "RESTIC_PROGRESS_FPS": "2",
             "AWS_ACCESS_KEY_ID": access.s3_access_key,
             "AWS_SECRET_ACCESS_KEY": access.s3_secret_key,
@@ -164,24 +225,27 @@ class Repository:
         if self._cache_dir is not None:
             options = [f"--cache-dir={self._cache_dir.absolute()}", "--cleanup-cache"]
         if access.ca_certificate:
-            options.append(f"--cacert={_memory_file(stack, access.ca_certificate)}")
+            options.append(f"--cacert={files.secret(access.ca_certificate)}")
         return options, {name: value for name, value in environment.items() if value}
 
-    def _ssh_arguments(self, stack: ExitStack) -> str:
+    def _ssh_wrapper(self, files: _Files, log: str) -> tuple[str, ...]:
+        """ssh closes inherited descriptors, so it opens restic's, whose PID a shell inserts."""
         if shutil.which("ssh") is None:
             raise DeviceError("sftp targets need ssh", hint="install the package openssh-client")
         settings = {
             "BatchMode": "yes",
             "IdentitiesOnly": "yes",
-            "IdentityFile": _memory_file(stack, self._access.ssh_key),
+            "IdentityFile": files.secret(self._access.ssh_key),
             "StrictHostKeyChecking": "yes",
-            "UserKnownHostsFile": _memory_file(stack, self._access.ssh_known_hosts),
+            "UserKnownHostsFile": files.secret(self._access.ssh_known_hosts),
             "GlobalKnownHostsFile": os.devnull,
             "UpdateHostKeys": "no",
             "ConnectTimeout": max(1, round(self._limits.patience_s / 2)),
             "ServerAliveInterval": max(1, round(self._limits.patience_s / 4)),
         }
-        return " ".join(["-Fnone", *(f"-o{name}={value}" for name, value in settings.items())])
+        words = [f"-E{log}", "-Fnone", *(f"-o{name}={value}" for name, value in settings.items())]
+        arguments = " ".join(words).replace(_OWN_FILES, "/proc/$$/fd")
+        return "sh", "-c", f'exec "$0" "--option=sftp.args={arguments}" "$@"'
 
 
 def read_all(process: Process, limit_bytes: int) -> bytes:
@@ -237,12 +301,3 @@ def _would_signal_stranger(lock: _Lock) -> bool:
         return Path(f"/proc/{lock.pid}/comm").read_bytes() != b"restic\n"
     except OSError:
         return lock.pid <= 0  # kill(2) would signal a group
-
-
-def _memory_file(stack: ExitStack, text: str) -> str:
-    """Returns a path to the text that also works for ssh, which closes inherited descriptors."""
-    file = stack.enter_context(open(os.memfd_create("secret"), "wb"))  # noqa: SIM115
-    os.fchmod(file.fileno(), 0o600)
-    file.write(f"{text}\n".encode())
-    file.flush()
-    return f"/proc/{os.getpid()}/fd/{file.fileno()}"

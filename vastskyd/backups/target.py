@@ -12,14 +12,13 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.backups import folder
 from vastskyd.backups.archive import CHUNK_BYTES, read_pieces
-from vastskyd.backups.failures import NoRepositoryError, is_about_locking
+from vastskyd.backups.failures import NoRepositoryError, NotWritableError, is_about_locking
 from vastskyd.backups.image_file import new_image
 from vastskyd.backups.listing import (
     CatalogEntry,
     Listing,
-    Snapshot,
-    Summary,
     backup_tags,
     catalog_tags,
     list_backups,
@@ -46,7 +45,7 @@ from vastskyd.backups.values import (
     VolumeInfo,
 )
 from vastskyd.backups.view import View, open_view
-from vastskyd.model.backup_access import BackupAccess, check_access, target_kind
+from vastskyd.model.backup_access import BackupAccess, check_access
 from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.errors import (
     DECODE_ERRORS,
@@ -68,6 +67,7 @@ from vastskyd.model.record import Record
 _ZEROS: Final = bytes(CHUNK_BYTES)
 _IDS_PER_COMMAND: Final = 500
 _NAMESAKES_MAX: Final = 32
+_FILES_NAMED_MAX: Final = 3
 _INCOMPLETE_STATUS: Final = 3
 
 
@@ -77,8 +77,6 @@ class _Message(Record):
     message_type: str = ""
     bytes_done: int = 0
     snapshot_id: str = ""
-    total_bytes_processed: int = -1
-    data_added_packed: int = 0
     broken_packs: tuple[str, ...] | None = None
 
 
@@ -99,12 +97,17 @@ class Target:
         cache_dir: Path | None = None,
         cancel: Event | None = None,
         patience_s: float = 60,
+        confined: bool = False,
     ) -> None:
         check_access(access)
         self._access = access
         self._cache_dir = cache_dir
-        self._limits = Limits(cancel or Event(), patience_s)
-        self._catalog = Repository(access, "catalog", self._limits, cache_dir)
+        self._limits = Limits(cancel or Event(), patience_s, confined)
+        # The cache hides damaged files, but spares a server one request for each snapshot.
+        self._lists_cached = not access.url.startswith("/")
+        catalog_cache = cache_dir if self._lists_cached else None
+        self._catalog = Repository(access, folder.CATALOG, self._limits, catalog_cache)
+        self._unreadable_entries: list[str] = []
 
     def initialize(self) -> bool:
         """Creates the catalog unless it exists, and returns whether it did. Nothing else creates
@@ -112,13 +115,14 @@ class Target:
         with suppress(NoRepositoryError):
             self.check()
             return False
-        url = self._access.url
-        if target_kind(url) == "folder" and not Path(url).parent.is_dir():
-            raise NotFoundError(
-                f"{Path(url).parent} is not a folder", hint="create it, or mount its file system"
-            )
+        folder.on_folder(self._access, self._limits, folder.create)
         self._catalog.run("init")
+        self.check()
         return True
+
+    def location(self) -> str | None:
+        """Describes the file system of a folder."""
+        return folder.on_folder(self._access, self._limits, folder.location)
 
     def check(self) -> None:
         """Raises an error unless the catalog can be read."""
@@ -128,6 +132,14 @@ class Target:
         """Returns the latest name of each volume in the catalog, by id."""
         return {each.volume_id: each.name for each in self._entries()}
 
+    def catalog_damage(self, target: str) -> list[UnreadableVolume]:
+        """Returns an error if the last call of `volumes` may have missed one."""
+        try:
+            self._require_readable(self._unreadable_entries)
+        except DamagedError as error:
+            return [_unreadable(target, "an unknown volume", folder.CATALOG, error)]
+        return []
+
     def backups(self, volume_id: str) -> list[Backup]:
         """Returns a volume's complete backups, oldest first."""
         return self._listing(volume_id).complete
@@ -136,20 +148,15 @@ class Target:
         self, volume_id: str, name: str, target: str
     ) -> tuple[list[Backup], list[UnreadableVolume]]:
         """Like `backups`, but returns an error that may concern only this volume's repository."""
+        listing = Listing()
         try:
-            return self.backups(volume_id), []
+            listing = self._listing(volume_id)
+            self._require_readable(listing.unreadable)
         except (CancelledError, UnreachableError):
             raise
         except VastskyError as error:
-            unreadable = UnreadableVolume(
-                target=target,
-                volume=name,
-                volume_id=volume_id,
-                error_code=error.code,
-                message=error.message[:TEXT_LENGTH_MAX],
-                hint=error.hint[:TEXT_LENGTH_MAX],
-            )
-            return [], [unreadable]
+            return listing.complete, [_unreadable(target, name, volume_id, error)]
+        return listing.complete, []
 
     def find(self, name: str) -> Backup:
         """Returns the backup VOLUME@LABEL, or the newest of VOLUME, which is a name or an id.
@@ -161,7 +168,11 @@ class Target:
         ids = sorted({each.volume_id for each in entries if volume in (each.name, each.volume_id)})
         if len(ids) > _NAMESAKES_MAX:
             raise _ambiguous(volume, ids)
-        backups = [b for each in ids for b in self.backups(each) if label in ("", b.label)]
+        listings = [self._listing(each) for each in ids]
+        backups = [b for each in listings for b in each.complete if label in ("", b.label)]
+        if not (label and backups):  # the wanted one may be unreadable
+            self._require_readable([path for each in listings for path in each.unreadable])
+            self._require_readable([] if entries is by_id else self._unreadable_entries)
         named_then = [each for each in backups if each.volume == volume]
         named_now = [each for each in backups if volume in (each.volume_id, latest[each.volume_id])]
         matches = (named_then or named_now) if label else (named_now or named_then)
@@ -184,10 +195,11 @@ class Target:
         _check_source(source)
         volume = source.volume
         repository = self._repository(volume.id)
+        folder.on_folder(self._access, self._limits, folder.check_mounted)
         with open_view(source.device, volume.size_bytes, self._limits) as view:
             self._register(volume)  # every time: without its entry, no backup can be found
             try:
-                listing = list_backups(repository.snapshots(), volume.id)
+                listing = self._read_listing(volume.id, cached=self._lists_cached)
             except NoRepositoryError:
                 listing = Listing()
                 repository.run("init")
@@ -209,7 +221,9 @@ class Target:
 
     def prune(self, volume_id: str) -> None:
         """Frees the space that no complete backup uses."""
-        self._forget(volume_id, self._listing(volume_id).incomplete)
+        listing = self._listing(volume_id)
+        self._require_readable(listing.unreadable)
+        self._forget(volume_id, listing.incomplete)
         repository = self._repository(volume_id)
         try:
             repository.locking(lambda: repository.run("prune", "--quiet"))
@@ -229,13 +243,20 @@ class Target:
 
         def check(options: Sequence[str]) -> None:
             with repository.start("check", f"--read-data-subset={part}/{parts}", *options) as run:
+                is_intact = False
                 for line in read_lines(run):
+                    is_intact |= b"no errors were found" in line
                     if progress and (found := re.search(rb"(\d{1,12}) / (\d{1,12}) packs", line)):
                         progress(int(found[1]), int(found[2]))
                 run.finish()
+            if not is_intact:
+                raise DeviceError("restic did not complete the verification", hint="try again")
 
         try:
             repository.reading(check)
+        except DamagedError:
+            self._require_readable(self._read_listing(volume_id).unreadable)
+            raise
         except NoRepositoryError:
             self.check()
             raise NotFoundError(
@@ -245,25 +266,17 @@ class Target:
     def repair(self, volume_id: str) -> list[Backup]:
         """Removes damaged data, and returns the backups that lack data as a result. The next backup
         stores again what the volume still has, which also completes older backups."""
-        repository = self._repository(volume_id)
-        repository.locking(lambda: repository.run("repair", "index", "--quiet"))
-        with repository.start("check", "--read-data", "--json") as run:
-            packs = [pack for line in read_lines(run) for pack in _message(line).broken_packs or ()]
-            run.finish(1)
-        for first in range(0, len(packs), _IDS_PER_COMMAND):
-            # restic saves copies of the packs in its working directory.
-            with tempfile.TemporaryDirectory(prefix="vastsky-repair-") as scratch:
-                ids = packs[first : first + _IDS_PER_COMMAND]
-                repository.run("repair", "packs", "--quiet", "--", *ids, cwd=scratch)
-        damaged, current = set(), b""
-        with repository.start("repair", "snapshots", "--dry-run", "--no-lock") as run:
-            for line in read_lines(run):
-                if found := re.match(rb"snapshot ([0-9a-f]{8}) of ", line):
-                    current = found[1]
-                elif line.startswith((b"would save new snapshot", b"would delete empty")):
-                    damaged.add(current.decode())
-            run.finish()
-        return [each for each in self.backups(volume_id) if each.id[:8] in damaged]
+        listing = self._read_listing(volume_id)
+        self._require_readable(listing.unreadable)
+        self._forget(volume_id, listing.incomplete)
+        with tempfile.TemporaryDirectory(prefix="vastsky-repair-") as empty_cache:
+            repository = Repository(self._access, volume_id, self._limits, Path(empty_cache))
+            was_intact = _remove_damaged_packs(repository)
+            damaged = _snapshots_without_data(repository)
+        lacking = [each for each in listing.complete if each.id[:8] in damaged]
+        if not (was_intact or lacking):
+            self.verify(volume_id)
+        return lacking
 
     def restore(
         self, backup: Backup, write: Callable[[int, bytes], None], progress: Progress | None = None
@@ -306,17 +319,39 @@ class Target:
         with new_image(path, backup.size_bytes) as write:
             self.restore(backup, write, progress)
 
-    def _repository(self, volume_id: str) -> Repository:
+    def _repository(self, volume_id: str, cached: bool = True) -> Repository:
         if not is_volume_id(volume_id):
             raise InvalidError(f"{volume_id[:100]!r} is not a volume id")
-        return Repository(self._access, volume_id, self._limits, self._cache_dir)
+        return Repository(
+            self._access, volume_id, self._limits, self._cache_dir if cached else None
+        )
 
     def _entries(self) -> list[CatalogEntry]:
-        return list_catalog(self._catalog.snapshots())
+        snapshots, self._unreadable_entries = self._catalog.snapshots()
+        return list_catalog(snapshots)
+
+    def _require_readable(self, damaged: Sequence[str]) -> None:
+        """restic up to 0.19 cannot remove a damaged snapshot file."""
+        if not damaged:
+            return
+        hint = "restore another backup as VOLUME@TIME; to give up this one, delete the file there"
+        if damaged[0].startswith(folder.CATALOG):
+            hint = (
+                "select volumes by id, the name of their folder there; then delete the file, which"
+                " the volume's next backup replaces"
+            )
+        paths = ", ".join(damaged[:_FILES_NAMED_MAX])
+        raise DamagedError(f"cannot read {paths} in backup target {self._access.url}", hint=hint)
+
+    def _read_listing(self, volume_id: str, *ids: str, cached: bool = False) -> Listing:
+        snapshots, unreadable = self._repository(volume_id, cached).snapshots(*ids)
+        listing = list_backups(snapshots, volume_id)
+        listing.unreadable = unreadable
+        return listing
 
     def _listing(self, volume_id: str) -> Listing:
         try:
-            return list_backups(self._repository(volume_id).snapshots(), volume_id)
+            return self._read_listing(volume_id, cached=self._lists_cached)
         except NoRepositoryError:
             self.check()
             return Listing()
@@ -331,6 +366,14 @@ class Target:
         # restic refuses an empty file.
         content = ("--stdin-filename=name", "--stdin-from-command", "--", "echo", volume.name)
         self._catalog.locking(lambda: self._catalog.run(*command, *content))
+        if self.volumes().get(volume.id) != volume.name:
+            raise self._not_stored("catalog entry")
+
+    def _not_stored(self, what: str) -> DeviceError:
+        return DeviceError(
+            f"backup target {self._access.url} did not store the new {what}",
+            hint="check the target, then try again",
+        )
 
     def _manifest(self, backup: Backup) -> Manifest:
         encoded = self._repository(backup.volume_id).run(
@@ -381,14 +424,11 @@ class Target:
                 run.finish(_INCOMPLETE_STATUS)
             return summary
 
-        summary = repository.locking(store)
-        stored = Snapshot(
-            id=summary.snapshot_id,
-            hostname=source.volume.id,
-            tags=tags,
-            summary=msgspec.convert(summary, Summary, from_attributes=True),
-        )
-        for backup in list_backups([stored], source.volume.id).complete:
+        snapshot_id = repository.locking(store).snapshot_id
+        stored = self._read_listing(source.volume.id, snapshot_id) if snapshot_id else Listing()
+        if not (stored.complete or stored.incomplete):
+            raise self._not_stored("backup")
+        for backup in stored.complete:
             if self._cache_dir:
                 cache_manifest(self._cache_dir, backup, encoded)
             progress(data_bytes, data_bytes)
@@ -400,6 +440,49 @@ class Target:
         for first in range(0, len(backups), _IDS_PER_COMMAND):
             ids = [each.id for each in backups[first : first + _IDS_PER_COMMAND]]
             repository.locking(partial(repository.run, "forget", "--quiet", "--", *ids))
+        if backups and repository.ids("snapshots") & {each.id for each in backups}:
+            raise NotWritableError(
+                f"backup target {self._access.url} did not delete the backup",
+                hint="check if it is append-only",
+            )
+
+
+def _remove_damaged_packs(repository: Repository) -> bool:
+    """Returns whether the repository was intact after rebuilding its index."""
+    repository.locking(lambda: repository.run("repair", "index", "--quiet"))
+    with repository.start("check", "--read-data", "--json") as run:
+        packs = [pack for line in read_lines(run) for pack in _message(line).broken_packs or ()]
+        status = run.finish(1)
+    for first in range(0, len(packs), _IDS_PER_COMMAND):
+        # restic saves copies of the packs in its working directory.
+        with tempfile.TemporaryDirectory(prefix="vastsky-repair-") as scratch:
+            ids = packs[first : first + _IDS_PER_COMMAND]
+            repository.run("repair", "packs", "--quiet", "--", *ids, cwd=scratch)
+    return status == 0
+
+
+def _snapshots_without_data(repository: Repository) -> set[str]:
+    """Returns short ids."""
+    damaged, current = set(), b""
+    with repository.start("repair", "snapshots", "--dry-run", "--no-lock") as run:
+        for line in read_lines(run):
+            if found := re.match(rb"snapshot ([0-9a-f]{8}) of ", line):
+                current = found[1]
+            elif line.startswith((b"would save new snapshot", b"would delete empty")):
+                damaged.add(current.decode())
+        run.finish()
+    return damaged
+
+
+def _unreadable(target: str, name: str, volume_id: str, error: VastskyError) -> UnreadableVolume:
+    return UnreadableVolume(
+        target=target,
+        volume=name,
+        volume_id=volume_id,
+        error_code=error.code,
+        message=error.message[:TEXT_LENGTH_MAX],
+        hint=error.hint[:TEXT_LENGTH_MAX],
+    )
 
 
 def _ambiguous(volume: str, choices: Sequence[str]) -> ConflictError:

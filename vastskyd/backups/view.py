@@ -1,7 +1,7 @@
 """Runs the FUSE view of a snapshot's pieces in a subprocess.
 
 The subprocess has a private mount namespace, so no mount can outlive it and no other program sees
-the data. restic enters the view through /proc/PID/root.
+the data. restic is started in the view, through /proc/PID/root.
 """
 
 import os

@@ -92,6 +92,7 @@ def _list(target: "Target", url: str) -> views.VolumeBackupList:
         target.readable_backups(volume_id, volumes[volume_id], url)
         for volume_id in sorted(volumes, key=volumes.__getitem__)
     ]
+    read.append(([], target.catalog_damage(url)))
     return views.VolumeBackupList(
         backups=tuple(_view(each, url) for backups, _ in read for each in backups),
         unreadable=tuple(each for _, unreadable in read for each in unreadable),
