@@ -16,6 +16,8 @@ from vastskyd.model.errors import (
     ConflictError,
     DeniedError,
     NoSpaceError,
+    NotFoundError,
+    UnreachableError,
     VastskyError,
 )
 from vastskyd.model.record import Record
@@ -37,8 +39,9 @@ each_command = pytest.mark.parametrize(
 )
 
 
-def acts(cluster: FakeCluster) -> list[requests.ChangeRequest]:
-    return [each for each in cluster.wanted if isinstance(each, requests.ChangeRequest)]
+def acts(cluster: FakeCluster, *, dry_run: bool = False) -> list[requests.ChangeRequest]:
+    changes = (each for each in cluster.wanted if isinstance(each, requests.ChangeRequest))
+    return [each for each in changes if each.dry_run == dry_run]
 
 
 def refusing(
@@ -104,8 +107,11 @@ def test_permission_denied_stops_the_batch(
     """polkit would ask for the password again for each name."""
     cluster.refuse = refusing(about, dict.fromkeys((A, B, C), DeniedError("not you")))
     done = run(*command, A, B, C)
-    assert [about(act) for act in acts(cluster)] == [A]
     assert done.exit_code == 6
+    if command[0] == "disk":  # its validation asks for the password
+        assert ([about(act) for act in acts(cluster, dry_run=True)], acts(cluster)) == ([A], [])
+        return
+    assert [about(act) for act in acts(cluster)] == [A]
     assert f"1 of 3 failed: {A}; not tried: {B}, {C}\nhint: see the errors above\n" in done.stderr
 
 
@@ -121,8 +127,8 @@ def test_a_dry_run_checks_all_names(
     cluster.asked.clear()
     cluster.refuse = refusing(about, {A: BusyError(f"{A} is in use")})
     done = run(*command, A, B, C, "--dry-run", "--json")
-    assert all(act.dry_run for act in acts(cluster))
-    assert [about(act) for act in acts(cluster)] == [A, B, C]
+    assert not acts(cluster)
+    assert [about(act) for act in acts(cluster, dry_run=True)] == [A, B, C]
     assert (done.exit_code, done.stdout) == (4, "")
     assert f"vastskyctl: {A} is in use\n" in done.stderr
     assert "the other" in done.stderr
@@ -239,3 +245,11 @@ def test_no_job_starts_if_a_name_is_invalid(run: Run, cluster: FakeCluster) -> N
     assert "'sdc' does not name a disk" in done.stderr
     assert not acts(cluster)
     assert run("node", "remove").exit_code == 2
+
+
+def test_a_name_is_checked_again_after_an_outage_of_the_manager(
+    run: Run, cluster: FakeCluster
+) -> None:
+    errors = [NotFoundError("there is no volume b"), UnreachableError("there is no leader")]
+    cluster.refuse = lambda asked: errors.pop() if getattr(asked, "volume", "") == "b" else None
+    assert (run("volume", "detach", "a", "b").exit_code, acts(cluster)) == (3, [])

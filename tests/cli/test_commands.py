@@ -236,7 +236,7 @@ def test_several_requests_have_different_keys(run: Run, cluster: FakeCluster) ->
     run("disk", "enrol", "/dev/sdb", "--idempotency-key", "k")
     run("disk", "enrol", "/dev/sdb", "store2:/dev/sdc", "--idempotency-key", "k")
     keys = [each.idempotency_key for each in cluster.wanted if isinstance(each, requests.EnrolDisk)]
-    assert keys == ["k", "k:m1:/dev/sdb", "k:store2:/dev/sdc"]
+    assert keys == ["k", *["k:m1:/dev/sdb", "k:store2:/dev/sdc"] * 2]  # first as dry runs
 
 
 def _asks(arguments: list[str]) -> bool:
@@ -284,7 +284,7 @@ def test_several_disks_are_enrolled(run: Run, cluster: FakeCluster) -> None:
     done = run("disk", "enrol", "/dev/sdb", "store2:/dev/sdc", "--json")
     assert done.exit_code == 0, done.output
     assert len(msgspec.json.decode(done.stdout, type=views.JobList).jobs) == 2
-    assert [each for each in cluster.wanted if isinstance(each, requests.EnrolDisk)] == [
+    assert [each for each in cluster.wanted if not getattr(each, "dry_run", True)] == [
         requests.EnrolDisk(node=NodeId("m1"), path="/dev/sdb"),
         requests.EnrolDisk(node=NodeId("store2"), path="/dev/sdc"),
     ]

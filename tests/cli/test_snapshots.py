@@ -51,7 +51,7 @@ def test_show_of_a_snapshot(run: Run) -> None:
 def test_snapshots_of_several_volumes(run: Run, cluster: FakeCluster) -> None:
     done = run("volume", "snapshot", "data@monday", "empty@tuesday")
     assert done.exit_code == 0, done.output
-    assert cluster.wanted[0] == requests.CreateSnapshot(volume="data", name="monday")
+    assert requests.CreateSnapshot(volume="data", name="monday") in cluster.wanted
     assert requests.CreateSnapshot(volume="empty", name="tuesday") in cluster.wanted
 
 
@@ -96,7 +96,7 @@ def test_rollback_names_the_saved_snapshot(run: Run, cluster: FakeCluster) -> No
 def test_volumes_and_snapshots_are_deleted_together(run: Run, cluster: FakeCluster) -> None:
     done = run("volume", "delete", "empty", "data@monday", "--yes")
     assert done.stdout.startswith("deleted snapshot data@monday\n")
-    assert cluster.wanted[:2] == [
+    assert [each for each in cluster.wanted if not getattr(each, "dry_run", True)] == [
         requests.DeleteSnapshot(volume="data", snapshot="monday"),
         requests.DeleteVolume(volume="empty"),
     ]
@@ -152,7 +152,7 @@ def test_list_as_json_adds_the_volume_name(run: Run) -> None:
 def test_create_treats_every_word_as_a_volume(run: Run, cluster: FakeCluster) -> None:
     assert run("snapshot", "create", "data", "empty").exit_code == 0
     assert run("snapshot", "create", "data@tuesday", "empty").exit_code == 0
-    assert [(each.volume, each.name) for each in cluster.changes()] == [
+    assert [(each.volume, each.name) for each in cluster.changes() if not each.dry_run] == [
         ("data", ""), ("empty", ""), ("data", "tuesday"), ("empty", ""),
     ]  # fmt: skip
 

@@ -4,9 +4,17 @@ from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from vastskyd.cli.exit_codes import print_error
-from vastskyd.model.errors import DeniedError, VastskyError, from_code
+from vastskyd.model.errors import (
+    DeniedError,
+    ExistsError,
+    InvalidError,
+    NotFoundError,
+    VastskyError,
+    from_code,
+)
 
 T = TypeVar("T")
+_MISTAKES = (InvalidError, NotFoundError, ExistsError, DeniedError)
 
 
 class Batch:
@@ -21,6 +29,25 @@ class Batch:
     @property
     def is_single(self) -> bool:
         return len(self._names) == 1
+
+    def validate(self, check: Callable[[str], None]) -> list[VastskyError]:
+        """Raises a summary error if `check` finds a mistaken name. Returns the other refusals,
+        which stop only their own name: one volume's outage must not prevent all backups."""
+        refused: dict[str, VastskyError] = {}
+        for name in self._names:
+            try:
+                check(name)
+            except VastskyError as error:
+                refused[name] = error
+                if isinstance(error, DeniedError):
+                    break
+        errors = list(refused.values())
+        if not any(isinstance(each, _MISTAKES) for each in errors):
+            return errors
+        for name, each in refused.items():
+            self._report(name, each)
+        message = f"{len(refused)} of {len(self._names)} refused: {', '.join(refused)}"
+        raise from_code(errors[0].code, message, "nothing was changed; see the errors above")
 
     def each(self, names: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
         """Calls `act` for each name and returns the successful results. Stops when permission is

@@ -3,7 +3,7 @@
 import re
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -11,6 +11,7 @@ import msgspec
 
 from vastskyd.cli.batch import Batch
 from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.validation import validate, validate_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.errors import DeniedError, UnreachableError, VastskyError, from_code
@@ -66,10 +67,12 @@ def start_jobs(
 ) -> None:
     """Starts a job for each name, then waits for all. A failed job does not stop the others.
 
-    `batch` carries earlier failures. The JSON output is a JobList of the started jobs, or the Job
-    for a single name unless `always_list`.
+    A caller that has validated the names passes `batch`, with any earlier failures. The JSON output
+    is a JobList of the started jobs, or the Job for a single name unless `always_list`.
     """
-    batch = batch or Batch(tuple(changes))
+    if batch is None:
+        validate_names(client, changes)
+        batch = Batch(tuple(changes))
     if batch.is_single and not always_list:
         start_job(client, *changes.values(), as_json=as_json, no_wait=no_wait)
         return
@@ -131,16 +134,30 @@ def change_settings(
     *,
     as_json: bool,
     view: Callable[[], Record] = requests.Done,
+    dependent: Container[str] = (),
 ) -> None:
-    """Sends several requests like `change_now`, in order."""
-    for request in changes.values():
-        client.ask(request, requests.Done)
+    """Sends several requests like `change_now`. See `send_settings`."""
+    send_settings(client, changes, dependent)
     if any(request.dry_run for request in changes.values()):
         print_accepted(as_json=as_json)
     elif as_json:
         print_json(view())
     else:
         say(text)
+
+
+def send_settings(
+    client: "Client", changes: Mapping[str, requests.ChangeRequest], dependent: Container[str]
+) -> None:
+    """Validates all requests, then sends them in order. The `dependent` ones become valid only
+    through earlier ones, so the caller has checked them."""
+    independent = [each for name, each in changes.items() if name not in dependent]
+    is_dry_run = any(each.dry_run for each in independent)
+    if len(changes) > 1 and not is_dry_run:
+        for request in independent:
+            validate(client, request)
+    for request in independent if is_dry_run else changes.values():
+        client.ask(request, requests.Done)
 
 
 def change_each(
@@ -153,6 +170,7 @@ def change_each(
 ) -> None:
     """Sends one request per name, for requests that start no job. `verb` and `participle` name the
     operation, for example "remove" and "removed"."""
+    validate_names(client, changes)
     batch = Batch(tuple(changes))
     dry_run = any(request.dry_run for request in changes.values())
     done = batch.each(changes, lambda name: client.ask(changes[name], requests.Done))

@@ -1,5 +1,6 @@
 """Defines the option class, and the options and argument types that commands share."""
 
+import sys
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
 from functools import wraps
@@ -10,13 +11,15 @@ import msgspec
 from click.core import ParameterSource
 
 from vastskyd.cli.field_docs import option_text
+from vastskyd.cli.output.text import say
 from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import InvalidError
-from vastskyd.model.units import parse_duration_s, parse_size
+from vastskyd.model.units import UNGROUPED_HINT, may_be_grouped, parse_duration_s, parse_size
 
 A = TypeVar("A", bound=ChangeRequest)
 F = TypeVar("F", bound=Callable[..., Any])
+N = TypeVar("N", int, float)
 S = TypeVar("S", str, str | None, tuple[str, ...])
 
 
@@ -71,10 +74,20 @@ def choice(values: Iterable[StrEnum]) -> "click.Choice[str]":
     return click.Choice([each.value for each in values])
 
 
+def _unambiguous(parse: Callable[[str], N], text: str) -> N:
+    """Refuses "1.500G" on a terminal. Scripts may rely on its released meaning, 1.5G."""
+    value = parse(text)
+    if may_be_grouped(text):
+        if sys.stdin is not None and sys.stdin.isatty():
+            raise InvalidError(f"{text!r} is ambiguous", hint=UNGROUPED_HINT)
+        say(f"warning: the point in {text!r} is read as a decimal point", err=True)
+    return value
+
+
 def size_bytes(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) -> int:
     """Click callback that turns "512M", "10G" or "10 G" into bytes."""
     try:
-        return parse_size(" ".join(value))
+        return _unambiguous(parse_size, " ".join(value))
     except InvalidError as error:
         raise click.BadParameter(f"{error.message}: {error.hint}", ctx, param) from None
 
@@ -82,7 +95,7 @@ def size_bytes(ctx: click.Context, param: click.Parameter, value: tuple[str, ...
 def duration_s(ctx: click.Context, param: click.Parameter, value: str) -> float:
     """Click callback that turns "90s", "30m", "1h" or "2d" into seconds."""
     try:
-        return parse_duration_s(value)
+        return _unambiguous(parse_duration_s, value)
     except InvalidError as error:
         raise click.BadParameter(f"{error.message}: {error.hint}", ctx, param) from None
 

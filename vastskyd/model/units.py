@@ -27,11 +27,22 @@ _SIZE = re.compile(
     r"(?P<whole>\d*)(?:\.(?P<fraction>\d*))?\s*(?:(?P<unit>[KMGTPEZY])(?:i?B?)|i?B|bytes?)?",
     re.IGNORECASE,
 )
+_GROUPED = re.compile(r"(?<![\d.,])[1-9]\d{0,2}(?:[.,'_\s]\d{3})+(?!\d)")
 _POWERS = {letter: power for power, letter in enumerate("KMGTPEZY", start=1)}
 _SIZE_END_BYTES = 1 << 63
 # More digits cannot change the number of bytes.
 _FRACTION_DIGITS_MAX = 80
 _QUOTED_MAX = 40
+UNGROUPED_HINT = "write thousands without a separator (1500), and a fraction as 1.5 or 1.1250"
+
+
+def may_be_grouped(text: str) -> bool:
+    """Returns whether a number has a thousands separator in some locale.
+
+    >>> [may_be_grouped(each) for each in ("1.500G", "2,000 GB", "1.5G", "0.125T", "1.1250T")]
+    [True, True, False, False, False]
+    """
+    return _GROUPED.search(text) is not None
 
 
 def parse_duration_s(text: str) -> float:
@@ -60,6 +71,7 @@ def parse_size(text: str) -> int:
     if match is None or not (match["whole"] or match["fraction"]):
         example = "write for example 512M, 10G or 1.5T"
         hint = "use a decimal point, not a comma: 1.5T" if "," in text else example
+        hint = UNGROUPED_HINT if may_be_grouped(text) else hint
         raise InvalidError(f"{_quoted(text)!r} is not a size", hint=hint)
     unit_bytes: int = 1024 ** _POWERS.get((match["unit"] or "").upper(), 0)
     # Python refuses to convert thousands of digits; more than 19 are too large anyway.

@@ -33,7 +33,7 @@ TREE = Path(vastskyd.__file__).parents[1]
 
 def offered() -> dict[str, Any]:
     failures = [kind("") for kind in _classes(errors, errors.VastskyError)]
-    commands = _commands(vastskyctl, "vastskyctl")
+    commands = all_commands(vastskyctl, "vastskyctl")
     return {
         "commands": {name: _words(command) for name, command in commands.items()},
         "arguments": {name: _arguments(command) for name, command in commands.items()},
@@ -73,11 +73,11 @@ def _classes(module: object, base: type) -> list[Any]:
     return [x for x in vars(module).values() if isinstance(x, type) and issubclass(x, base)]
 
 
-def _commands(command: click.Command, name: str) -> dict[str, click.Command]:
+def all_commands(command: click.Command, name: str) -> dict[str, click.Command]:
     found = {name: command}
     if isinstance(command, click.Group):
         for word, each in command.commands.items():
-            found |= _commands(each, f"{name} {word}")
+            found |= all_commands(each, f"{name} {word}")
     return found
 
 

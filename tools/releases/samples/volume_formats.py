@@ -26,7 +26,7 @@ from vastskyd.ports.md import ParityGeometry
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import nfs, smb
 
-from .text import pack
+from .text import pack, pack_directory, unpack
 
 _MEMBER_BYTES = 16 * MIB
 _HEAD_BYTES = 2 * MIB
@@ -99,7 +99,8 @@ async def key_files(directory: Path) -> dict[str, Any]:
     with patch.object(subprocesses, "run", return_value=SimpleNamespace(output="sealed")) as run:
         await KeyFiles(directory, private_files.write).store(KEY)
     (name,) = {word for call in run.call_args_list for word in call.args[0] if "--name" in word}
-    return {"name": name, "files": {path.name: path.read_text() for path in directory.iterdir()}}
+    files = {path: unpack(f["content"]).decode() for path, f in pack_directory(directory).items()}
+    return {"name": name, "files": files}
 
 
 def share(volume: VolumeSpec) -> dict[str, Any]:

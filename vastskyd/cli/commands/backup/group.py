@@ -1,6 +1,7 @@
 """Defines `vastskyctl backup`, and its commands that create, list and restore backups."""
 
-from functools import partial, reduce
+from contextlib import suppress
+from functools import cache, partial, reduce
 from typing import TYPE_CHECKING
 
 import click
@@ -35,9 +36,11 @@ from vastskyd.cli.options import (
 from vastskyd.cli.output.backup import print_backups, print_statuses, report_unreadable
 from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import joined
 from vastskyd.model.cluster.records import COPIES_MAX
+from vastskyd.model.errors import NotFoundError
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
@@ -183,7 +186,9 @@ def verify(
         for name in volumes
     }
     with connect() as client:
-        start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)
+        changes = options.apply_each(changes)
+        batch = _validated(client, changes, target)
+        start_jobs(client, changes, as_json=as_json, no_wait=no_wait, batch=batch)
 
 
 @backup.command()
@@ -265,9 +270,38 @@ def delete(
     if not confirmed:
         require_terminal()
     with connect() as client:
+        batch = _validated(client, changes, target)
         if not confirmed:
             for request in changes.values():
                 check_request(client, request)
             plural = "s" * (len(changes) > 1)
             click.confirm(f"Delete backup{plural} {', '.join(changes)} permanently?", abort=True)
-        start_jobs(client, changes, as_json=as_json, no_wait=no_wait)
+        start_jobs(client, changes, as_json=as_json, no_wait=no_wait, batch=batch)
+
+
+def _validated(client: "Client", changes: Changes, target: str | None) -> Batch:
+    """Looks for each VOLUME[@TIME] on its target, whose contents a dry run does not know."""
+    listed = cache(partial(_ask_backups, client))
+
+    def look_up(name: str) -> None:
+        volume, at, time = name.partition("@")
+        used = []
+        with suppress(NotFoundError):
+            used = [each.target for each in ask_volume(client, volume).backups]
+        if used and not time:
+            return
+        found = listed(volume, target or (used[0] if len(used) == 1 else ""))
+        if found.unreadable or any(each.name.endswith(at + time) for each in found.backups):
+            return
+        if not (time and changes[name].idempotency_key and _was_deleted(client, name)):
+            raise NotFoundError(
+                f"there is no backup {name}", hint="`vastskyctl backup list` shows the backups"
+            )
+
+    validate_names(client, changes, look_up)
+    return Batch(tuple(changes))
+
+
+def _was_deleted(client: "Client", name: str) -> bool:
+    jobs = client.ask(requests.ListJobs(), views.JobList).jobs
+    return any(each.about == name and not each.error_code for each in jobs)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import click
 
 from vastskyd.cli.commands.volume.arguments import any_name_argument, split_name
-from vastskyd.cli.commands.volume.local_attach import this_head
+from vastskyd.cli.commands.volume.local_attach import ask_volume, check_head, this_head
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import job_error, report_end, start_job, wait_visibly
@@ -102,10 +102,12 @@ def clone(
         labels=labels,
     )
     with connect() as client:
+        head = this_head(client) if attach == _HERE else attach
+        if head:
+            check_head(client, head, ask_volume(client, volume).key_id)
         if options.dry_run or no_wait:
             start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
             return
-        head = this_head(client) if attach == _HERE else attach
         jobs = [client.ask(options.apply(request), requests.JobStarted).job]
         try:
             pending = _PendingSnapshot(client, jobs[0].subject)

@@ -18,12 +18,11 @@ from vastskyd.cli.options import (
     yes_option,
 )
 from vastskyd.cli.output.text import print_json, require_terminal, say
+from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
-
-Changes = Mapping[str, requests.ChangeRequest]
 
 
 @click.command()
@@ -59,6 +58,7 @@ def delete_all(
         require_terminal()
     batch = Batch(tuple(changes))
     with connect() as client:
+        validate_names(client, changes)
         if not confirmed:
             found = batch.each(changes, lambda name: _describe(client, name, changes[name]))
             _confirm(found)

@@ -14,7 +14,7 @@ from vastskyd.cli.commands.volume.arguments import (
     split_name,
 )
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
-from vastskyd.cli.commands.volume.local_attach import ask_volume, this_head
+from vastskyd.cli.commands.volume.local_attach import ask_volume, check_head, this_head
 from vastskyd.cli.completion import class_names, head_names, node_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import (
@@ -293,6 +293,9 @@ def create(
         **shape,
     )
     with connect() as client:
+        if attach and encrypt:
+            status = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus)
+            check_head(client, this_head(client), status.key_id)
         if not attach or options.dry_run:
             start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
             return

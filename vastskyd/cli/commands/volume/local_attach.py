@@ -16,6 +16,7 @@ from vastskyd.cli.options import duration_s, json_option, not_empty, option
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.records import AttachmentState, Role, VolumeState
 from vastskyd.model.errors import (
     BusyError,
@@ -213,6 +214,17 @@ def this_head(client: "Client") -> NodeId:
             hint=f"specify a head: {heads}" if heads else "`vastskyctl node list` shows the roles",
         )
     return NodeId(here.node)
+
+
+def check_head(client: "Client", head: str, key_id: str) -> None:
+    """Checks the head of a volume that has yet to be created, which a dry run cannot do."""
+    for node in client.ask(requests.ListNodes(node=head), views.NodeList).nodes:
+        if Role.HEAD not in node.roles:
+            raise ConflictError(
+                f"{head} does not have the head role", hint="`vastskyctl node list` shows the roles"
+            )
+        if key_id and node.state == "online" and key_id not in node.key_ids:
+            raise ConflictError(f"{head} lacks the volume's key {key_id}", hint=load_hint(head))
 
 
 def _local(client: "Client") -> views.LocalView:

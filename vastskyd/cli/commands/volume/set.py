@@ -9,7 +9,7 @@ from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_cou
 from vastskyd.cli.commands.volume.local_attach import ask_volume
 from vastskyd.cli.completion import class_names, head_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.job_wait import change_settings, start_job
+from vastskyd.cli.job_wait import change_settings, send_settings, start_job
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
@@ -20,9 +20,11 @@ from vastskyd.cli.options import (
     option,
     optional_duration_s,
 )
+from vastskyd.cli.validation import validate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transport
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:
@@ -191,12 +193,34 @@ def _send(
 ) -> None:
     """Sends the requests. The one that starts a job goes last, and the job is awaited."""
     job = changes.pop("copies", None) or changes.pop("class", None)
+    dependent = ("cache",) if _enables_write_back(client, name, changes) else ()
     if job is None:
         change_settings(
             client, changes, f"set {name}: done", as_json=as_json,
-            view=lambda: ask_volume(client, name),
+            view=lambda: ask_volume(client, name), dependent=dependent,
         )  # fmt: skip
         return
-    for request in changes.values():
-        client.ask(request, requests.Done)
+    if changes and not job.dry_run:
+        validate(client, job)
+    send_settings(client, changes, dependent)
     start_job(client, job, as_json=as_json, no_wait=no_wait)
+
+
+def _enables_write_back(
+    client: "Client", name: str, changes: dict[str, requests.ChangeRequest]
+) -> bool:
+    """Returns whether write-back follows a change that it depends on, which a dry run would not
+    see. Raises ConflictError if the changed volume cannot use it."""
+    is_wanted = getattr(changes.get("cache"), "cache", None) is CacheMode.WRITE_BACK
+    if not is_wanted or changes.keys().isdisjoint(("shared", "transport")):
+        return False
+    now = ask_volume(client, name)
+    shared = getattr(changes.get("shared"), "shared", now.shared)
+    transport = getattr(changes.get("transport"), "transport", now.transport)
+    if now.cache is not CacheMode.WRITE_BACK and (shared or transport is not Transport.NBD):
+        raise ConflictError(
+            f"volume {now.name} cannot use write-back with these settings",
+            hint="write-back needs --transport nbd and --no-shared",
+        )
+    is_suitable = now.layout is Layout.RAID1 and now.copies > 1 and now.service is None
+    return is_suitable and (shared, transport) != (now.shared, now.transport)
