@@ -69,6 +69,7 @@ async def test_unreadable_files_do_not_hold_up_a_drain(core, monkeypatch):
     bad = [file.name for file in await core.index.read(files.in_set, 1, "", 4)]
     read = file_format.read
     monkeypatch.setattr(file_format, "read", read_or_fail)
+    monkeypatch.setattr(file_format, "read_cached", lambda *_: None)
     await configure(core, [2], draining=[1])
     core.sets.options = replace(core.options, wait_s=0)
     with pytest.raises(errors.UnavailableError, match="Input/output error"):

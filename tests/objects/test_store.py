@@ -304,3 +304,15 @@ async def test_versions_keep_their_order_when_the_clock_steps_back(core, monkeyp
     monkeypatch.setattr("time.time_ns", lambda: 10**18)
     await core.put("b", b"k", b"second")
     assert await get(core, b"k") == b"second"
+
+
+async def test_small_file_is_verified_whether_or_not_it_is_cached(core, tmp_path):
+    await core.put("b", b"k", payload(SMALL))
+    (path,) = data_files(tmp_path)
+    with path.open("rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    for _ in range(2):
+        assert await (await core.open("b", b"k")).read(5) == payload(SMALL)[5:]
+    flip_bit(path, 0)
+    with pytest.raises(errors.CorruptError):
+        await get(core, b"k")

@@ -3,6 +3,7 @@
 import itertools
 import sqlite3
 from contextlib import closing
+from functools import partial
 
 import pytest
 
@@ -38,3 +39,14 @@ def test_copied_rows_are_listed(server, tmp_path, monkeypatch):
     monkeypatch.setattr(sizes, "KEY_COUNTS", (1000, 3000))
     monkeypatch.setattr(sizes, "PAGES", 2)
     assert "ratio" in sizes.listing(server, tmp_path / "server")
+
+
+@pytest.mark.parametrize("start", [partial(servers.vastsky, tls=True), servers.two_gateways])
+def test_signed_load_with_tls_and_on_two_gateways(start, tmp_path):
+    (tmp_path / "server").mkdir()
+    with start(tmp_path / "server") as server:
+        signer, size = server.signer, 2**23
+        writers = [load.puts(signer, size, key, signed=True) for key in "ab"]
+        for requests in (writers, [[load.get(signer, size, key)] for key in "ba"]):
+            assert load.run_load(signer.port, requests, 60, signer.tls, server.more_ports) == [1, 1]
+        assert server.cpu_s()

@@ -15,6 +15,48 @@ _SETS = "tests/objects/test_sets.py"
 
 MUTANTS = (
     mutant(
+        "objects-lock-ignored",
+        "a locked version is deleted",
+        "vastskyd/objects/index/versions.py",
+        ("protection.check_unlocked(info.attributes, time_ms, bypass=bypass)", "pass"),
+        "tests/objects/test_protection.py::test_expiry_waits_for_the_end_of_a_lock",
+    ),
+    mutant(
+        "objects-compliance-bypassed",
+        "the bypass header ends compliance retention",
+        "vastskyd/objects/index/protection.py",
+        ('retention.mode == "COMPLIANCE" or not bypass', "not bypass"),
+        "tests/objects/s3/test_locks.py::test_retention_can_only_be_extended",
+    ),
+    mutant(
+        "objects-append-only-overwrites",
+        "an append-only key replaces an object",
+        "vastskyd/objects/index/versions.py",
+        ("if new.append_only:", "if False:"),
+        "tests/objects/s3/test_locks.py::test_append_only_key_replaces_nothing_without_versioning",
+    ),
+    mutant(
+        "objects-append-only-unknown-to-older-head",
+        "a head of release 0.4.0 gives an append-only key full rights",
+        "vastskyd/manager/commands/stores.py",
+        ("request.read_only or request.append_only", "request.read_only"),
+        "tests/sim/test_store_upgrade.py",
+    ),
+    mutant(
+        "objects-row-checksum-ignored",
+        "damaged metadata is returned",
+        "vastskyd/objects/index/records.py",
+        ("encoded[-4:] == _crc(encoded[:-4], columns)", "True"),
+        "tests/objects/test_protection.py::test_no_flipped_bit_changes_the_attributes",
+    ),
+    mutant(
+        "objects-reserve-kept",
+        "nothing can be deleted on a full file system",
+        "vastskyd/objects/index/sqlite.py",
+        ("if isinstance(failure, NoSpaceError):", "if False:"),
+        "tests/objects/test_space.py::test_file_system_without_a_free_block_can_be_emptied",
+    ),
+    mutant(
         "objects-file-not-synced",
         "a PUT is acknowledged before its data is on the disk",
         _FORMAT,

@@ -22,6 +22,7 @@ from tools.cluster.checks import CheckError
 from vastskyd.manager.rules.store_certificates import internal_pair, new_ca, tls_pair
 from vastskyd.model.cluster.object_services import GatewayKey, SpreadService, TlsIdentity
 from vastskyd.model.errors import DeviceError, NotFoundError
+from vastskyd.objects.index.database import now_ms
 from vastskyd.peers.store_ca import certify
 from vastskyd.transports.served import objects
 
@@ -236,3 +237,12 @@ def test_a_port_in_use_is_named(site):
     port = site.index.service.s3_port
     with socket.create_server(("127.0.0.1", port)):
         assert f"cannot listen on 127.0.0.1:{port}" in site.index.refusal("gateway")
+
+
+def test_reclaiming_needs_no_restart(site, s3):
+    volume = site.add_set(1)
+    for _ in range(2):
+        put(s3, "a", 20_000)
+    assert len(data_files(volume.mount)) == 2
+    volume.change(config=replace(site.config(), reclaimed_ms=now_ms()))
+    block_until(lambda: len(data_files(volume.mount)) == 1)

@@ -1,4 +1,4 @@
-"""Copies that change only metadata, and copies that take long."""
+"""Copies that change only metadata or take long, and a read that races with an overwrite."""
 
 import asyncio
 
@@ -52,3 +52,20 @@ def test_long_copy_sends_white_space(s3, bucket, monkeypatch, fails):
     else:
         assert s3.copy_object(**at)["CopyObjectResult"]["ETag"] == etag
         assert s3.upload_part_copy(**at, **part)["CopyPartResult"]["ETag"] == etag
+
+
+def test_get_starts_again_if_its_parts_are_replaced(gateway, s3, bucket, monkeypatch):
+    async def upload():
+        at = bucket, b"k", (await store.create_upload(bucket, b"k")).id
+        parts = [await store.put_part(*at, number, bytes(1024)) for number in range(1, 11)]
+        await store.complete_upload(*at, [(part.number, part.etag) for part in parts])
+
+    async def open_and_overwrite(*args):
+        reader = await type(store).open(store, *args)
+        await store.put(bucket, b"k", b"new")
+        return reader
+
+    store = gateway.store
+    gateway.run(upload())
+    monkeypatch.setitem(vars(store), "open", open_and_overwrite)
+    assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"new"

@@ -26,8 +26,14 @@ from vastskyd.model.units import KIB, MIB
 
 OURS = "vastsky-objects"
 NOT_DURABLE = "SeaweedFS, no sync"
+POSTGRESQL = "two gateways, PostgreSQL"
 # The name and size of the objects, and the number of connections.
-WORKLOADS = (("4 KiB", 4 * KIB, 16), ("16 MiB", 16 * MIB, 4))
+WORKLOADS = (
+    ("4 KiB", 4 * KIB, 16),
+    ("64 KiB", 64 * KIB, 16),
+    ("1 MiB", MIB, 8),
+    ("16 MiB", 16 * MIB, 4),
+)
 Start = Callable[[Path], AbstractContextManager[Server]]
 
 
@@ -43,7 +49,8 @@ def measure(
 ) -> tuple[Sample, list[int]]:
     os.sync()
     cpu_s, own_cpu_s, started_s = server.cpu_s(), time.process_time(), time.monotonic()
-    counts = load.run_load(server.signer.port, connections, seconds)
+    signer = server.signer
+    counts = load.run_load(signer.port, connections, seconds, signer.tls, server.more_ports)
     elapsed_s, own_cpu_s = time.monotonic() - started_s, time.process_time() - own_cpu_s
     cpu_s = max(server.cpu_s() - cpu_s, 0.01)
     return Sample(sum(counts) / elapsed_s, sum(counts) / cpu_s, own_cpu_s / elapsed_s), counts
@@ -62,13 +69,17 @@ def run_workloads(server: Server, seconds: float) -> Iterator[tuple[str, Sample]
         if signer.request("GET", f"/{BUCKET}/check") != content:
             raise SystemExit("the server returned different data")
         warm_up = [load.puts(signer, size, keys_of(size, -1 - n)) for n in range(concurrency)]
-        load.run_load(signer.port, list(warm_up), seconds / 2)
+        measure(server, list(warm_up), seconds / 2)
         writers = [load.puts(signer, size, keys_of(size, each)) for each in range(concurrency)]
         sample, counts = measure(server, list(writers), seconds)
         yield f"PUT {name}", sample
         written = [itertools.islice(keys_of(size, each), n) for each, n in enumerate(counts)]
         readers = [[load.get(signer, size, key) for key in keys] for keys in written]
         yield f"GET {name}", measure(server, [*map(itertools.cycle, readers)], seconds)[0]
+        if not signer.tls:  # With TLS, the SDKs do not sign the payload.
+            further = [keys_of(size, concurrency + each) for each in range(concurrency)]
+            writers = [load.puts(signer, size, keys, signed=True) for keys in further]
+            yield f"PUT {name}, signed", measure(server, list(writers), seconds)[0]
 
 
 @contextmanager
@@ -89,7 +100,9 @@ def summary(values: Iterable[float]) -> str:
 def print_table(title: str, rows: dict[str, dict[str, list[float]]], *, ratio: bool) -> None:
     """The ratio is that to the faster durable partner in the same round."""
     names = list(next(iter(rows.values())))
-    partners = [name for name in names if name not in (OURS, NOT_DURABLE)] if ratio else []
+    partners = (
+        [name for name in names if name not in (OURS, NOT_DURABLE, POSTGRESQL)] if ratio else []
+    )
     lines = [[title, *names, *(["Ratio"] if partners else [])]]
     for label, row in rows.items():
         lines.append([label, *(summary(row[name]) for name in names)])
@@ -103,7 +116,7 @@ def print_table(title: str, rows: dict[str, dict[str, list[float]]], *, ratio: b
         print("| " + " | ".join(map(str.ljust, line, widths)) + " |", flush=True)
 
 
-def compare(starts: dict[str, Start], options: argparse.Namespace) -> None:
+def compare(title: str, starts: dict[str, Start], options: argparse.Namespace) -> None:
     tables: dict[str, dict[str, dict[str, list[float]]]] = defaultdict(
         lambda: defaultdict(lambda: {name: [] for name in starts})
     )
@@ -117,7 +130,7 @@ def compare(starts: dict[str, Start], options: argparse.Namespace) -> None:
                         tables[field][workload][name].append(value)
                 tables["other"]["seconds to the first PUT"][name].append(server.start_s)
                 tables["other"]["peak MiB of one process"][name].append(server.peak_mib())
-    print(f"\nMedians and ranges of {options.rounds} rounds on {os.cpu_count()} cores.")
+    print(f"\n{title}: medians and ranges of {options.rounds} rounds on {os.cpu_count()} cores.")
     print("Ratio: relative to the faster durable partner in the same round.")
     print_table("Requests per second", tables["per_s"], ratio=True)
     print_table("Per server CPU second", tables["per_cpu_s"], ratio=True)
@@ -139,6 +152,24 @@ def find_partner(program: str, option: str) -> str:
     return found
 
 
+def compare_speed(options: argparse.Namespace) -> None:
+    ours = partial(servers.vastsky, options=options.options)
+    plain: dict[str, Start] = {OURS: ours}
+    secure: dict[str, Start] = {OURS: partial(ours, tls=True)}
+    if not options.alone:
+        plain["Garage"] = partial(servers.garage, find_partner(options.garage, "--garage"))
+        weed = partial(servers.seaweedfs, find_partner(options.weed, "--weed"))
+        plain["SeaweedFS"], secure["SeaweedFS"] = weed, partial(weed, tls=True)
+        if options.no_sync:
+            plain[NOT_DURABLE] = partial(weed, durable=False)
+    if options.postgresql:
+        plain[POSTGRESQL] = servers.two_gateways
+    if options.only != "tls":
+        compare("HTTP", plain, options)
+    if options.only != "speed":
+        compare("HTTPS, which Garage lacks", secure, options)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./run bench --objects", description=__doc__)
     add = parser.add_argument
@@ -148,7 +179,8 @@ def main() -> None:
     add("--weed", default="weed", metavar="PROGRAM", help="SeaweedFS")
     add("--alone", action="store_true", help="measure only vastsky-objects")
     add("--no-sync", action="store_true", help="also show SeaweedFS without durable writes")
-    add("--only", choices=("speed", "memory", "listing"))
+    add("--postgresql", action="store_true", help="also show two gateways with PostgreSQL")
+    add("--only", choices=("speed", "tls", "memory", "listing", "parts"))
     add("--directory", type=Path, default=Path("build"), help="needs 8 GiB of free space")
     add("--options", type=shlex.split, default=[], help="for vastsky-objects: ='--workers 2'")
     options = parser.parse_args()
@@ -156,16 +188,10 @@ def main() -> None:
         parser.error("--rounds must be positive, and --seconds from above 0 to 120")
     options.directory.mkdir(parents=True, exist_ok=True)
     ours = partial(servers.vastsky, options=options.options)
-    if options.only in (None, "speed"):
-        starts: dict[str, Start] = {OURS: ours}
-        if not options.alone:
-            starts["Garage"] = partial(servers.garage, find_partner(options.garage, "--garage"))
-            weed = partial(servers.seaweedfs, find_partner(options.weed, "--weed"))
-            starts["SeaweedFS"] = weed
-            if options.no_sync:
-                starts[NOT_DURABLE] = partial(weed, durable=False)
-        compare(starts, options)
-    for name, report in (("memory", sizes.large_object), ("listing", sizes.listing)):
+    if options.only in (None, "speed", "tls"):
+        compare_speed(options)
+    reports = {"memory": sizes.large_object, "listing": sizes.listing, "parts": sizes.many_parts}
+    for name, report in reports.items():
         if options.only in (None, name):
             with scratch(options.directory) as directory, ours(directory) as server:
                 print(f"\n{report(server, directory)}", flush=True)

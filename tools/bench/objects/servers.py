@@ -4,6 +4,7 @@ import json
 import os
 import re
 import socket
+import ssl
 import subprocess
 import sys
 import time
@@ -12,7 +13,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.objects.certificates import create_tls
+from tests.objects.gateways import write_config
+from tests.objects.postgres import running_postgres
 from tools.bench.objects.load import BUCKET, KEY_ID, LIMIT_S, REGION, SECRET, Signer
+from vastskyd.objects.config import TlsFiles
 
 Command = Sequence[str | Path]
 
@@ -22,14 +27,19 @@ class Server(NamedTuple):
     pid: int
     start_s: float
     """From the start of the process to the first successful PUT."""
+    more_pids: tuple[int, ...] = ()
+    more_ports: tuple[int, ...] = ()
 
     def processes(self) -> list[Path]:
-        children = Path(f"/proc/{self.pid}/task/{self.pid}/children").read_text().split()
-        return [Path(f"/proc/{pid}") for pid in (self.pid, *children)]
+        return [
+            Path(f"/proc/{each}")
+            for pid in (self.pid, *self.more_pids)
+            for each in (pid, *Path(f"/proc/{pid}/task/{pid}/children").read_text().split())
+        ]
 
     def cpu_s(self) -> float:
         stats = [(each / "stat").read_text().rpartition(")")[2] for each in self.processes()]
-        ticks = sum(int(field) for stat in stats for field in stat.split()[11:13])
+        ticks = sum(int(field) for stat in stats for field in stat.split()[11:15])
         return ticks / os.sysconf("SC_CLK_TCK")
 
     def peak_mib(self) -> float:
@@ -46,10 +56,16 @@ def _free_ports(count: int) -> list[int]:
 
 @contextmanager
 def _running(
-    command: Command, directory: Path, port: int, set_up: Callable[[Signer], object]
+    command: Command,
+    directory: Path,
+    port: int,
+    set_up: Callable[[Signer], object],
+    tls: TlsFiles | None = None,
 ) -> Iterator[Server]:
     log = directory.with_suffix(".log")
-    signer = Signer(port)
+    signer = Signer(port, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT) if tls else None)
+    if tls and signer.tls:
+        signer.tls.load_verify_locations(tls.ca)
     started_s = time.monotonic()
     # No proxy, cloud credentials or personal configuration must reach the servers.
     environment = {name: os.environ[name] for name in ("PATH", "PYTHONPATH") if name in os.environ}
@@ -94,7 +110,9 @@ def _create_bucket(signer: Signer) -> None:
 
 
 @contextmanager
-def vastsky(directory: Path, options: Sequence[str] = ()) -> Iterator[Server]:
+def vastsky(directory: Path, options: Command = (), *, tls: bool = False) -> Iterator[Server]:
+    if files := create_tls(directory / "tls") if tls else None:
+        options = (*options, "--tls-cert", files.certificate, "--tls-key", files.key)
     (port,) = _free_ports(1)
     credentials = directory / "credentials"
     credentials.touch(0o600)
@@ -103,8 +121,29 @@ def vastsky(directory: Path, options: Sequence[str] = ()) -> Iterator[Server]:
     )
     program = (sys.executable, "-m", "vastskyd.objects.program")
     command = (*program, directory, "--listen", f"127.0.0.1:{port}", *options)
-    with _running(command, directory, port, _create_bucket) as server:
+    with _running(command, directory, port, _create_bucket, files) as server:
         yield server
+
+
+@contextmanager
+def two_gateways(directory: Path) -> Iterator[Server]:
+    """Each holds one set, so half of the files cross the mutual TLS between them."""
+    tls, config = create_tls(directory / "tls"), directory / "sets.toml"
+    addresses = {number: f"127.0.0.1:{port}" for number, port in enumerate(_free_ports(2), 1)}
+    write_config(config, *({"id": n, "url": f"https://{each}"} for n, each in addresses.items()))
+    with running_postgres("shared_buffers=128MB") as postgres, ExitStack() as stack:
+        shared: Command = (
+            *("--index", postgres.new_database(), "--config", config),
+            *("--set-ca", tls.ca, "--set-cert", tls.certificate, "--set-key", tls.key),
+        )
+        gateways = []
+        for number, address in addresses.items():
+            (own := directory / str(number)).mkdir()
+            options = (*shared, "--set-id", str(number), "--set-listen", address)
+            gateways.append(stack.enter_context(vastsky(own, options)))
+        first, second = gateways
+        postmaster = int((postgres.data / "postmaster.pid").read_text().split()[0])
+        yield first._replace(more_pids=(second.pid, postmaster), more_ports=(second.signer.port,))
 
 
 @contextmanager
@@ -148,7 +187,9 @@ api_bind_addr = "127.0.0.1:{port}"
 
 
 @contextmanager
-def seaweedfs(program: str, directory: Path, *, durable: bool = True) -> Iterator[Server]:
+def seaweedfs(
+    program: str, directory: Path, *, durable: bool = True, tls: bool = False
+) -> Iterator[Server]:
     """In SeaweedFS 4.18, S3 uploads ignore the `fsync` setting, and the filer's default database
     never syncs. So the file system makes the writes to its directory synchronous."""
     data = directory / "data"
@@ -164,15 +205,17 @@ def seaweedfs(program: str, directory: Path, *, durable: bool = True) -> Iterato
     services = ("s3", "master", "volume", "filer")
     names = [f"{each}.port{kind}" for each in services for kind in ("", ".grpc")]
     ports = _free_ports(len(names))
+    files = create_tls(directory / "tls") if tls else None
     command = (
         *(program, "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-dir={data}"),
         *("-master.telemetry=false", "-master.peers=none", "-volume.max=100"),
         *("-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"),
         *("-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"),
+        *((f"-s3.cert.file={files.certificate}", f"-s3.key.file={files.key}") if files else ()),
         *(f"-{name}={port}" for name, port in zip(names, ports, strict=True)),
     )
     try:
-        with _running(command, directory, ports[0], _create_bucket) as server:
+        with _running(command, directory, ports[0], _create_bucket, files) as server:
             if not (data / "filerldb2").exists():
                 raise SystemExit("SeaweedFS keeps its database elsewhere; is there a filer.toml?")
             yield server

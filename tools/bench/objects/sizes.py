@@ -1,5 +1,7 @@
 """Measures how vastsky-objects copes with a very large object and with very many keys."""
 
+import asyncio
+import math
 import sqlite3
 import statistics
 import time
@@ -10,7 +12,10 @@ from tools.bench.objects import load
 from tools.bench.objects.load import BUCKET
 from tools.bench.objects.servers import Server
 from vastskyd.model.units import GIB
+from vastskyd.objects.config import StoreOptions
+from vastskyd.objects.gateway import open_store
 from vastskyd.objects.index.sqlite import FILE_NAME
+from vastskyd.objects.values import PART_NUMBER_MAX
 
 LARGE_BYTES = 5 * GIB
 KEY_COUNTS = (1_000, 1_000_000)
@@ -69,3 +74,40 @@ def listing(server: Server, directory: Path) -> str:
         f"A listing page of 1,000 keys, median of {PAGES}: {few:.1f} ms among a thousand keys,"
         f" {many:.1f} ms among a million; ratio {many / few:.2f}"
     )
+
+
+async def _upload_parts(directory: Path, count: int) -> None:
+    """Bypasses S3, where 10,000 parts would need 49 GiB."""
+    options, key = (
+        StoreOptions(directory=directory, maintenance=False, part_bytes_min=1),
+        b"%d" % count,
+    )
+    async with open_store(options) as store:
+        upload = (await store.create_upload(BUCKET, key)).id
+        parts = [await store.put_part(BUCKET, key, upload, n + 1, bytes(10)) for n in range(count)]
+        await store.complete_upload(BUCKET, key, upload, [(p.number, p.etag) for p in parts])
+
+
+def _cpu_us(server: Server, method: str, count: int) -> float:
+    """Asks for the last part's bytes."""
+    target, requests = f"/{BUCKET}/{count}", 3000
+    head = server.signer.head(method, target)[:-2] + b"range: bytes=-10\r\n\r\n"
+    before_s = server.cpu_s()
+    load.run_load(
+        server.signer.port, [[load.Request(head, expected_bytes=10)] * requests], math.inf
+    )
+    return (server.cpu_s() - before_s) / requests * 1e6
+
+
+def many_parts(server: Server, directory: Path) -> str:
+    counts, lines = (1, PART_NUMBER_MAX), []
+    for count in counts:
+        asyncio.run(_upload_parts(directory, count))
+    for method in ("HEAD", "GET"):
+        rounds = [[_cpu_us(server, method, count) for count in counts] for _ in range(3)]
+        one, many = map(statistics.median, zip(*rounds, strict=True))
+        lines.append(
+            f"Server CPU time of a ranged {method}: {one:.0f} µs with one part,"
+            f" {many:.0f} µs with {counts[1]:,}; ratio {many / one:.2f}"
+        )
+    return "\n".join(lines)

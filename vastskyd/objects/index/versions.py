@@ -18,6 +18,7 @@ from vastskyd.objects.errors import (
     KeyTooLongError,
     NoSuchKeyError,
     NoSuchVersionError,
+    ProtectedError,
 )
 from vastskyd.objects.index import buckets, files, protection, records
 from vastskyd.objects.index.database import INTEGER_MAX, Row, Session, now_ms
@@ -45,8 +46,8 @@ _SELECT_WITH_DATA: Final = f"SELECT {COLUMNS}, attributes, data_crc, data {_OF_K
 _INSERT: Final = """INSERT INTO versions
     VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)"""
 _VERSION_ID: Final = re.compile(r"[0-7][0-9a-f]{15}")
-DAMAGED: Final = Attributes(legal_hold=True)
-"""What `find` returns for attributes that fail their CRC, and which may have had a lock."""
+DAMAGED: Final = Attributes()
+"""What `find` returns for attributes that fail their CRC. Compare it by identity."""
 
 
 class Stored(NamedTuple):
@@ -283,6 +284,8 @@ async def remove(
 ) -> None:
     """The only way in which a version leaves a bucket that keeps versions."""
     if bucket.settings.versioning == "locked":
+        if info.attributes is DAMAGED:
+            raise ProtectedError("The version may be locked: its row in the index is corrupt.")
         protection.check_unlocked(info.attributes, time_ms, bypass=bypass)
     await _remove(session, bucket.name, info.key, "sequence", info.sequence)
     if info.is_latest:

@@ -26,6 +26,10 @@ _SYNC_FILE_RANGE_WRITE: Final = 2
 
 _sync_file_range: Final = ctypes.CDLL(None).sync_file_range
 _sync_file_range.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
+_syscall: Final = ctypes.CDLL(None).syscall
+_syscall.argtypes = (ctypes.c_long, ctypes.c_long, ctypes.c_char_p, ctypes.c_char_p, ctypes.c_long)
+_OPENAT2, _AT_FDCWD, _RESOLVE_CACHED = 437, -100, 0x20
+_OPEN_CACHED: Final = struct.pack("3Q", os.O_CLOEXEC | os.O_NOATIME, 0, _RESOLVE_CACHED)
 
 
 def new_name(time_ms: int) -> str:
@@ -158,6 +162,23 @@ def read(path: str, size: int, start: int, end: int) -> bytes:
             offset = block * BLOCK_BYTES - first
             file.check(block, memoryview(data)[offset : offset + BLOCK_BYTES])
     return data[start - first : end - first]
+
+
+def read_cached(path: str, size: int) -> memoryview | None:
+    """Returns the verified data of a file of one block, if the kernel has all of it in memory.
+    Otherwise `read` waits for the disk, or reports what is wrong."""
+    fd = _syscall(_OPENAT2, _AT_FDCWD, os.fsencode(path), _OPEN_CACHED, len(_OPEN_CACHED))
+    if fd < 0:
+        return None
+    try:
+        buffer = memoryview(bytearray(size + _CRC.size + len(MAGIC) + 1))
+        length = os.preadv(fd, [buffer], 0, os.RWF_NOWAIT)
+    except OSError:
+        return None
+    finally:
+        os.close(fd)
+    trailer = _CRC.pack(crc32c(buffer[:size], _seed(path.rpartition("/")[2], 0))) + MAGIC
+    return buffer[:size] if buffer[size:length] == trailer else None
 
 
 def verify(path: str, size: int, start: int, end: int) -> None:

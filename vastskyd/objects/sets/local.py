@@ -38,6 +38,10 @@ class LocalSet:
         self._options = options
         # Each set has its own threads, so a hung volume does not block the others.
         self._threads = Threads(_THREADS)
+        # RWF_NOWAIT starts readahead, which can block on a hung volume. The event loop depends on
+        # the volume of an SQLite index anyway.
+        has_sqlite = not (options.index_url or options.set_listen)
+        self._reads_on_loop = has_sqlite and directory == options.directory
         self._durable_directories: set[str] = set()
         self._cleanups: set[asyncio.Future[None]] = set()
 
@@ -111,6 +115,9 @@ class LocalSet:
 
     async def read(self, name: str, size: int, start: int, end: int) -> bytes:
         self.accesses.update(reads=1, read_bytes=end - start)
+        is_small = self._reads_on_loop and size <= file_format.BLOCK_BYTES
+        if is_small and (data := file_format.read_cached(self.path(name), size)):
+            return bytes(data[start:end])
         return await self.call(self._on_file, file_format.read, name, size, start, end)
 
     async def verify(self, name: str, size: int, start: int, end: int) -> None:
