@@ -20,6 +20,7 @@ from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
 from vastskyd.model.cluster import network, uses
 from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.network import ADDRESSES_MAX
 from vastskyd.model.cluster.object_services import SETS_MAX
 from vastskyd.model.cluster.parity import journal_copies, journal_length
@@ -46,7 +47,6 @@ from vastskyd.model.state.desired_state import (
 from vastskyd.model.times import format_duration
 from vastskyd.model.units import GIB, format_size
 from vastskyd.node import bootstrap
-from vastskyd.node.shutdown_notice import AWAY_S
 from vastskyd.peers.limits import WireLimits
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S
 from vastskyd.storage import enrolled_disks
@@ -102,7 +102,7 @@ EXPECTED = {
     "NBD request timeout": format_duration(REQUEST_TIMEOUT_S),
     "a silent host is unreachable": format_duration(TIMES.dead_after_s),
     "its replicas are rebuilt": format_duration(TIMES.rebuild_delay_s),
-    "maintenance after a shutdown": format_duration(AWAY_S),
+    "maintenance after a shutdown": format_duration(SHUTDOWN_S),
     "its volumes fail over": f"{format_duration(TIMES.failover_delay_s)} later",
     "idempotency key lifetime": f"{dispatch.REMEMBERED_S / DAY_S:.0f} d",
     "host certificate lifetime": f"{NODE_LIFE_S / DAY_S // 365:.0f} years",

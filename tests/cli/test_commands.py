@@ -152,6 +152,8 @@ ASKED: list[tuple[list[str], Record]] = [
      requests.SetCopiesApart(copies_apart=FailureDomain.HOST)),
     (["cluster", "set", "--copies-apart", "disk"],
      requests.SetCopiesApart(copies_apart=FailureDomain.DISK)),
+    (["cluster", "set", "--trust-storage-hosts"], requests.SetStorageTrust(trusted=True)),
+    (["cluster", "set", "--no-trust-storage-hosts"], requests.SetStorageTrust(trusted=False)),
     (["cluster", "token", "--valid", "30m"],
      requests.CreateToken(roles=(Role.STORAGE, Role.HEAD), valid_s=1800)),
     (["join", "t", "--address", "a", "--rack", "r", "--role", "storage"],

@@ -379,6 +379,7 @@ class FakeCluster:
             requests.SetLabels: requests.Done,
             requests.SetForGuest: requests.Done,
             requests.SetCopiesApart: requests.Done,
+            requests.SetStorageTrust: requests.Done,
             requests.SetClusterCache: requests.Done,
             requests.SetKey: requests.Done,
             requests.SetClusterTransport: requests.Done,

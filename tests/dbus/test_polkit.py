@@ -101,6 +101,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "SetTransport", "sa{sv}", ["nbd", {}], "change-cluster", {}),
     (ROOT, "SetKey", "sa{sv}", ["1" * 16, {}], "manage-cluster", {}),
     (ROOT, "LoadKey", "sa{sv}", ["key", {}], "manage-cluster", {}),
+    (ROOT, "SetStorageTrust", "ba{sv}", [True, {}], "manage-cluster", {}),
     (ROOT, "SetDefaultCache", "sa{sv}", ["write-back", {}], "change-cluster", {}),
     (ROOT, "Rebalance", "a{sv}", [{}], "change-cluster", {}),
     (ROOT, "RenewCa", "a{sv}", [{}], "manage-cluster", {}),

@@ -40,6 +40,7 @@ from vastskyd.model.ondisk.disk_metadata_codec import (
     NewerVersionError,
     decode,
     encode,
+    unstored_settings,
 )
 from vastskyd.model.state.desired_state import LegLocation
 
@@ -262,12 +263,20 @@ def largest(extents: int) -> DiskDescription:
 def test_maximum_number_of_extents_always_fits() -> None:
     written = msgspec.to_builtins(largest(1).extents[0])
     every = {field.encode_name for field in msgspec.structs.fields(ExtentRecord)}
-    assert written.keys() == every - {"settings", "parity"}, (
+    assert written.keys() == every - {"settings", "sealed", "parity"}, (
         "members with their defaults take no room"
     )
     content = encode(largest(EXTENTS_MAX), 2**64 - 1)
     assert len(content) <= SLOT_BYTES
     assert decode(content)[0] == largest(EXTENTS_MAX)
+
+
+def test_sealed_settings_are_left_out_where_they_do_not_fit() -> None:
+    bare = largest(EXTENTS_MAX)
+    extents = tuple(msgspec.structs.replace(each, sealed=bytes(4000)) for each in bare.extents)
+    full = msgspec.structs.replace(bare, extents=extents)
+    assert len(decode(encode(full, 1))[0].extents) == EXTENTS_MAX
+    assert unstored_settings(full)
 
 
 def test_zeroed_ranges_are_left_out_where_they_do_not_fit() -> None:

@@ -90,6 +90,10 @@ async def founded(
         yield Founded(manager, tmp_path, monkeypatch)
 
 
+async def test_a_new_cluster_restricts_storage_hosts(founded: Founded) -> None:
+    assert not (await founded.manager.execute(requests.ShowStatus())).trust_storage_hosts
+
+
 async def test_joining_hosts_are_distinguished(founded: Founded) -> None:
     """By their full names, and by their keys if the names are the same."""
     assert (await founded.join("db.site-b", "2")).node == "db-site-b"

@@ -16,6 +16,7 @@ import msgspec
 
 from tests.sim.refusals import is_documented
 from tests.sim.snapshots import Snapshots
+from vastskyd.manager.state.access import needs_trust
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -212,6 +213,9 @@ class SimCluster(DaemonCluster):
     async def _ask_once(self, request: Record, by: str) -> Record | None:
         """None: nobody answered. What was asked may have been done."""
         names = [by] if by else sorted(self.world.daemons)
+        if not by and needs_trust(NodeId(""), request):
+            roles = {name: member.identity.roles for name, member in self.members.items()}
+            names = [name for name in names if roles.get(name) != (Role.STORAGE,)]
         frozen = self.world.network.frozen
         live = [
             name

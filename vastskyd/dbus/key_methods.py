@@ -1,4 +1,4 @@
-"""Defines the D-Bus methods for the keys of encrypted volumes."""
+"""Defines the D-Bus methods for keys and trust."""
 
 from vastskyd.dbus.interface_types import Method
 from vastskyd.dbus.polkit_actions import Action
@@ -6,6 +6,12 @@ from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError
 
 MANAGER_METHODS = (
+    Method(
+        "SetStorageTrust", requests.SetStorageTrust,
+        "Sets whether hosts with only the storage role may change the cluster.",
+        Action.MANAGE_CLUSTER,
+        raises=(ConflictError,),
+    ),
     Method(
         "SetKey", requests.SetKey,
         "Names the key of new encrypted volumes. If the cluster has one, only checks that the"

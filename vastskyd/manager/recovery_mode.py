@@ -12,6 +12,7 @@ import msgspec
 
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
+from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
@@ -68,6 +69,8 @@ class RecoveryMode:
         self._clock = clock
         self._why = why
         self._before = before or restored or ClusterState()
+        access = access_of(before) if before and before.cluster else database.access()
+        self._access = access if access and access.cluster == identity.cluster else None
         self._started_s = clock.monotonic_s() - (0.0 if before is None else _CONNECT_TIME_S)
         self._hosts: dict[NodeId, InventoriedHost] = {}
         self._errors: dict[NodeId, str] = {}
@@ -156,6 +159,7 @@ class RecoveryMode:
                 now_s=self._clock.now_s(),
                 new_token=self._clock.new_token,
                 before=self._before,
+                access=self._access,
             )
         )
         return msgspec.structs.replace(
@@ -179,6 +183,10 @@ class RecoveryMode:
     def is_member(self, node: NodeId) -> bool:
         """Returns True: without records, only the certificate can be checked."""
         return True
+
+    def trusts(self, node: NodeId) -> bool:
+        access = self._access or (access_of(self._before) if self._before.cluster else None)
+        return access is not None and access.trusts(node)
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
         raise ConflictError("the cluster's manager has lost its records", hint=NEXT)

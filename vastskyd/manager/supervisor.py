@@ -13,6 +13,7 @@ from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.recovery_mode import RecoveryMode
 from vastskyd.manager.service import Manager
 from vastskyd.manager.standby import Standby
+from vastskyd.manager.state.access import access_of, needs_trust
 from vastskyd.manager.state.cluster_state import ClusterState, read
 from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
@@ -81,6 +82,7 @@ class ManagerSupervisor:
         self._switching = asyncio.Lock()
         self._started_s = clock.monotonic_s()
         self._had_session: set[NodeId] = set()
+        self._saved = database.access()
         self._current: Service = self._next_service()
 
     @property
@@ -260,6 +262,7 @@ class ManagerSupervisor:
         """Runs the active service until it is replaced."""
         self._replaced.clear()
         self._ended.clear()
+        self._save_access()
         running = asyncio.create_task(self._current.run(), name="manager's place")
         others = [
             asyncio.create_task(self._replaced.wait(), name="manager replaced"),
@@ -336,14 +339,45 @@ class ManagerSupervisor:
         return self._current.is_member(node)
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
-        return await self._current.admit(request)
+        joined = await self._current.admit(request)
+        self._save_access()
+        return joined
 
     async def route(self, peer: NodeId, request: Record) -> Record:
-        if not isinstance(request, _RECOVERY):
+        is_privileged = needs_trust(peer, request)
+        if not (is_privileged or isinstance(request, _RECOVERY)):
             return await self._current.route(peer, request)
         if not self.is_member(peer):
             raise DeniedError(f"{peer} is not a node of this cluster")
+        if is_privileged and peer != self._identity.node and not await self._trusts(peer, request):
+            raise DeniedError(
+                f"{peer} may not do this, because it is neither a head nor a manager",
+                hint=f"run the command on {self._identity.node}; to allow it on all hosts, run"
+                " `vastskyctl cluster set --trust-storage-hosts` there",
+            )
         return await self.execute(request)
+
+    async def _trusts(self, peer: NodeId, request: Record) -> bool:
+        """Also returns True if the active service refuses the request from anyone."""
+        match self._current:
+            case Manager(records=records):
+                return access_of(records).trusts(peer)
+            case RecoveryMode() if isinstance(request, _RECOVERY):
+                return self._current.trusts(peer)
+            case Standby() if self._shared and isinstance(request, requests.BeginRecovery):
+                return access_of(read(await self._shared.last_known())).trusts(peer)
+        return True
+
+    def _save_access(self) -> None:
+        """After an error, the next request or start tries again."""
+        records = self.records
+        if records and records.cluster and (access := access_of(records)) != self._saved:
+            try:
+                self._database.save_access(access)
+                self._saved, problem = access, ""
+            except DeviceError as error:
+                problem = error.message
+            self._watchdog.tell("saving the access settings", problem)
 
     async def execute(self, request: Record) -> Record:
         """Answers any request of ADMIN_REQUESTS."""
@@ -361,7 +395,9 @@ class ManagerSupervisor:
             case requests.FinishRecovery():
                 async with self._switching:
                     return await self._finish(request)
-        return await self._current.execute(request)
+        answer = await self._current.execute(request)
+        self._save_access()
+        return answer
 
     async def _continue_alone(self, shared: SharedRecords) -> views.RecoveryView:
         """Starts recovery mode on the last remaining manager, if the others are lost."""

@@ -151,7 +151,7 @@ class NodeAgent:
                 return self._accept(request.desired)
             case peer_requests.Introduce() if peer in self._managers.hosts:
                 return await self._introduce()
-            case peer_requests.ReadStatistics(volume=volume):
+            case peer_requests.ReadStatistics(volume=volume) if peer in self._managers.hosts:
                 head = HeadDesiredState() if self._desired is None else self._desired.head
                 return await read_statistics(self._node, head, volume, self._kernel, self._clock)
             case peer_requests.ReadGateway() | peer_requests.FindVersions() if (
@@ -159,7 +159,7 @@ class NodeAgent:
             ):
                 head = HeadDesiredState() if self._desired is None else self._desired.head
                 return await query_gateway(head, request, self._kernel.volume_target, self._clock)
-            case peer_requests.Probe():
+            case peer_requests.Probe() if peer in self._managers.hosts:
                 reached = await self._peers.probe(request.node, request.addresses, request.port)
                 return peer_requests.ProbeResult(reached=reached)
             case peer_requests.Ping():
@@ -169,7 +169,9 @@ class NodeAgent:
         )
 
     async def _introduce(self) -> HostInventory:
-        inventory = msgspec.structs.replace(self._inventory, revision=self._revision())
+        inventory = msgspec.structs.replace(
+            self._inventory, revision=self._revision(), key_ids=self._kernel.crypt.key_ids()
+        )
         for service in self._services.values():
             inventory = await service.introduce(inventory)
         return inventory
@@ -289,7 +291,7 @@ class NodeAgent:
         parts["knows_backups"] = parts["write_back"] = True
         parts["pools"] = parts["thin_clones"] = parts["mounts"] = True
         parts["shared_volumes"] = parts["disk_classes"] = True
-        parts["unzeroed_pools"] = parts["guest_disks"] = True
+        parts["unzeroed_pools"] = parts["guest_disks"] = parts["sealing"] = True
         parts["key_ids"] = self._kernel.crypt.key_ids()
         parts["can_manage"] = self._can_manage()
         return self._revision_reported(), parts, self._watchdog.problems()

@@ -16,6 +16,7 @@ from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.cluster_state import Transaction, load
 from vastskyd.model.api.requests import InitCluster, JoinCluster
 from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.network import free_export_port, is_loopback
 from vastskyd.model.cluster.records import Cluster, Encryption, FailureDomain, Node, Role
@@ -222,6 +223,7 @@ def init_cluster(
         encryption=_encryption(request, config),
         copies_apart=FailureDomain.DISK if request.single else FailureDomain.HOST,
         transport=request.transport,
+        sealing_key=clock.new_token(SECRET_DIGITS),
     )
     key = _new_key(credentials)
     member = Node(

@@ -284,7 +284,7 @@ class ClusterNode:
             raise ConflictError(
                 f"{node} does not have the head role", hint="only heads need the key: load it there"
             )
-        await self.forward(requests.SetKey(key_id=key_id))
+        await self.forward(requests.SetKey(key_id=key_id, replace=request.replace))
         await self._agent.store_key(request.key)
         deadline_s = self._clock.monotonic_s() + _KEY_REPORT_S
         while self._clock.monotonic_s() < deadline_s:

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from vastskyd.kernel import subprocesses
 from vastskyd.model.api.requests import MaintainNode
+from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
@@ -13,7 +14,6 @@ from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
 
-AWAY_S = 1800.0  # a server with a lot of memory takes minutes to reboot
 _ASK_TIMEOUT_S = 3.0
 _STATES = ("systemctl", "is-system-running")
 # Statuses other than 0 belong to states other than "running": see systemctl(1).
@@ -34,7 +34,7 @@ async def is_shutting_down() -> bool:
 async def give_notice(node: NodeId, ask: Callable[[Record], Awaitable[Record]]) -> None:
     """Notifies the manager. An unreachable manager does not hold up the shutdown."""
     request = MaintainNode(
-        node=node, for_s=AWAY_S, shutting_down=True, asked_by=f"systemd on {node}"
+        node=node, for_s=SHUTDOWN_S, shutting_down=True, asked_by=f"systemd on {node}"
     )
     try:
         async with asyncio.timeout(_ASK_TIMEOUT_S):

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import Protocol
 
+from vastskyd.model.cluster.manager_records import Access
+
 
 class Store(Protocol):
     """An open database. Each record has a kind and a key."""
@@ -37,6 +39,12 @@ class DatabaseFile(Protocol):
     def restored(self) -> Iterator[tuple[str, str, bytes]]:
         """Yields the records of a backup that was restored, like Store.rows, until the next
         `replace`. Raises DamagedError if they cannot be read."""
+
+    def access(self) -> Access | None:
+        """Returns what was last saved, or None if that is missing or unreadable."""
+
+    def save_access(self, access: Access) -> None:
+        """Stores the record durably in a file of its own. Raises DeviceError."""
 
     def archive(self, now_s: float) -> str:
         """Renames the file and returns its new path, or an empty string if there was none."""

@@ -91,7 +91,9 @@ class DaemonCluster:
         store = self.records
         transaction = Transaction(load(store.load()))
         manager = NodeId(self.manager)
-        cluster = Cluster(id=CLUSTER, name=self.name, manager=manager, created_s=EPOCH_S)
+        cluster = Cluster(
+            id=CLUSTER, name=self.name, manager=manager, created_s=EPOCH_S, sealing_key="5e" * 32
+        )
         if len(self.managers) > 1:
             cluster = msgspec.structs.replace(cluster, managers=tuple(map(NodeId, self.managers)))
             self.world.shared.votes = dict.fromkeys(self.managers, True)

@@ -3,6 +3,8 @@
 import copy
 from collections.abc import Callable, Iterator
 
+from vastskyd.model.cluster.manager_records import Access
+
 
 class MemoryStore:
     """A store whose `records` outlive daemons: pass the same dict to the next one.
@@ -16,6 +18,7 @@ class MemoryStore:
         self.commits = 0
         # Called after each commit, with its rows.
         self.observers: list[Callable[[tuple[tuple[str, str, bytes], ...]], None]] = []
+        self.access: Access | None = None
         self.damage = ""
         self.missing = False
         self.unreadable = ""

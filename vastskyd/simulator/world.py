@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol, cast
 
+from vastskyd.model.cluster.manager_records import Access
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import DamagedError, DeviceError, NoSpaceError, NotFoundError
 from vastskyd.model.ids import NodeId
@@ -177,6 +178,12 @@ class FakeDatabaseFile:
 
     def restored(self) -> Iterator[tuple[str, str, bytes]]:
         return MemoryStore(self._store.restored).rows()
+
+    def access(self) -> Access | None:
+        return self._store.access
+
+    def save_access(self, access: Access) -> None:
+        self._store.access = access
 
     def archive(self, now_s: float) -> str:
         self._door.point_now("store.set_aside")

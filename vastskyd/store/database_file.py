@@ -7,15 +7,19 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from vastskyd.model.errors import DeviceError, NotFoundError
+import msgspec
+
+from vastskyd.model.cluster.manager_records import Access
+from vastskyd.model.errors import DECODE_ERRORS, DeviceError, NotFoundError
 from vastskyd.store.database_copy import read_copy
-from vastskyd.store.identity_file import sync_directory
+from vastskyd.store.identity_file import sync_directory, write_json
 from vastskyd.store.new_database import Records, write_database
 from vastskyd.store.sqlite import SqliteStore
 
 DATABASE: Final = "manager.db"
 # The records from a restored backup. They are too old to be used directly.
 RESTORED: Final = "manager.db.restored"
+_ACCESS: Final = "access.json"
 
 # SQLite's write-ahead log, which holds the latest commits, and the index of that log.
 _LOG = "-wal"
@@ -50,6 +54,14 @@ class SqliteDatabaseFile:
         except OSError as error:
             raise DeviceError(f"{RESTORED} cannot be read: {error.strerror}") from error
         yield from read_copy(content)
+
+    def access(self) -> Access | None:
+        with contextlib.suppress(OSError, *DECODE_ERRORS):
+            return msgspec.json.decode(self._path.with_name(_ACCESS).read_bytes(), type=Access)
+        return None
+
+    def save_access(self, access: Access) -> None:
+        write_json(self._path.with_name(_ACCESS), access, 0o600)
 
     def close(self) -> None:
         if self._store is not None:

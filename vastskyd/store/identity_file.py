@@ -5,6 +5,7 @@ The file is written when the host joins a cluster, and when its addresses change
 
 import contextlib
 import os
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -35,14 +36,16 @@ def load(state_dir: Path) -> Identity | None:
 
 
 def save(state_dir: Path, identity: Identity) -> None:
-    """Writes the identity durably. After a crash, the file has either the old or the new
-    content."""
-    path = state_dir / FILE_NAME
-    temporary = state_dir / (FILE_NAME + ".new")
-    content = msgspec.json.format(msgspec.json.encode(identity), indent=2) + b"\n"
+    write_json(state_dir / FILE_NAME, identity, 0o666)
+
+
+def write_json(path: Path, record: msgspec.Struct, mode: int) -> None:
+    """Writes the record durably. After a crash, the file has either the old or the new content."""
+    state_dir, temporary = path.parent, path.with_name(path.name + ".new")
+    content = msgspec.json.format(msgspec.json.encode(record), indent=2) + b"\n"
     try:
         state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with temporary.open("wb") as file:
+        with open(temporary, "wb", opener=partial(os.open, mode=mode)) as file:
             file.write(content)
             file.flush()
             os.fsync(file.fileno())

@@ -75,6 +75,7 @@ def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
             ("Unusable", _unusable(view)),
             ("Data path", "encrypted (TLS)" if view.encryption == "tls" else "not encrypted"),
             ("Copies", f"on different {view.copies_apart}s"),
+            ("Trust", "storage hosts may change the cluster" if view.trust_storage_hosts else ""),
             ("Jobs", f"{view.jobs_running} running"),
             ("This host", _describe(local)),
         )

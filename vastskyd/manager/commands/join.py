@@ -8,7 +8,7 @@ import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import CreateToken, Token
-from vastskyd.model.cluster.manager_records import JoinSecret
+from vastskyd.model.cluster.manager_records import STORAGE_ONLY, JoinSecret
 from vastskyd.model.cluster.network import ADDRESSES_MAX, free_export_port
 from vastskyd.model.cluster.records import JOINING_ROLES, Node, Role, Severity
 from vastskyd.model.errors import ConflictError, DeniedError, ExistsError, InvalidError
@@ -93,6 +93,8 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     name = _name(context, request, key)
     _check_addresses(context, name, request, key)
     before = context.records.nodes.get(name)
+    if before is not None:
+        _check_roles(context, before, roles)
     node = add_node(context, name, roles, request.addresses, request.port, request.rack)
     replaces = before is not None and before.key != key
     host = before.host if before is not None and not (replaces or request.host) else request.host
@@ -114,6 +116,19 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
         certificate_pem=certificate,
         ca_pem=issuer.ca_pem(),
     )
+
+
+def _check_roles(context: PlanningContext, known: Node, roles: tuple[Role, ...]) -> None:
+    """Raises DeniedError if a restricted host would inherit a head's volumes or a manager's
+    certificate with the node's name."""
+    cluster = context.records.the_cluster()
+    is_trusted = {*known.roles} != STORAGE_ONLY or known.id in cluster.new_managers
+    if cluster.sealing_key and is_trusted and {*roles} == STORAGE_ONLY:
+        raise DeniedError(
+            f"a host with only the storage role cannot replace {known.id}, a head or manager",
+            hint="join with the head role too, or first remove that node from the managers or the"
+            f" cluster: `vastskyctl node remove {known.id}`",
+        )
 
 
 def _secret(context: PlanningContext, request: Join) -> JoinSecret:

@@ -8,7 +8,7 @@ from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import older_nodes
 from vastskyd.model.api.requests import SetKey
-from vastskyd.model.cluster.keys import is_key_id, load_hint
+from vastskyd.model.cluster.keys import CHOOSE_HINT, is_key_id, load_hint
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
@@ -28,20 +28,24 @@ def set_key(context: PlanningContext, request: SetKey) -> None:
             hint="load the cluster's key; `vastskyctl cluster key create --replace` gives new"
             " volumes another one",
         )
-    if cluster.key_id != request.key_id and (request.replace or not cluster.key_id):
+    is_first = not cluster.key_id and len(known) <= 1
+    if cluster.key_id != request.key_id and (request.replace or is_first):
         _refuse_older(context, older_nodes(context))
-        context.records.put(msgspec.structs.replace(cluster, key_id=request.key_id))
+        context.records.put(msgspec.structs.replace(cluster, key_id=request.key_id, key_choices=()))
         message = f"new encrypted volumes use key {request.key_id} from now on"
         context.event(Severity.INFO, "key-set", cluster.id, message)
 
 
 def _known_keys(context: PlanningContext) -> set[str]:
     used = {volume.key_id for volume in context.records.volumes.values()}
-    return (used | {context.records.the_cluster().key_id}) - {""}
+    cluster = context.records.the_cluster()
+    return {*used, cluster.key_id, *cluster.key_choices} - {""}
 
 
 def key_for_new_volume(context: PlanningContext) -> str:
     key_id = context.records.the_cluster().key_id
+    if not key_id and len(_known_keys(context)) > 1:
+        raise ConflictError("the cluster has several keys, and none is selected", hint=CHOOSE_HINT)
     if not key_id:
         raise ConflictError(
             "the cluster has no key for encrypted volumes",

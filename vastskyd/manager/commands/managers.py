@@ -5,6 +5,7 @@ import msgspec
 from vastskyd.manager.commands.copies import has_parity_volumes
 from vastskyd.manager.commands.guest_disks import check_new_managers
 from vastskyd.manager.commands.keys import check_key_managers
+from vastskyd.manager.commands.nodes import check_sealing
 from vastskyd.manager.commands.placement import check_placement_managers
 from vastskyd.manager.commands.service_checks import check_service_managers
 from vastskyd.manager.commands.uses import check_releases
@@ -95,6 +96,8 @@ def _check_features(context: PlanningContext, wanted: tuple[NodeId, ...]) -> Non
     check_placement_managers(context, wanted)
     if any(each.shared for each in volumes):
         check_releases(context, wanted)
+    if context.records.the_cluster().sealing_key:
+        check_sealing(context, wanted)
 
 
 def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:

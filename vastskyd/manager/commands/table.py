@@ -115,6 +115,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.Rebalance: placement.rebalance,
         # The cluster
         requests.SetCopiesApart: nodes.set_copies_apart,
+        requests.SetStorageTrust: nodes.set_storage_trust,
         requests.SetClusterCache: caches.set_cluster_cache,
         requests.SetClusterTransport: transports.set_cluster_transport,
         requests.SetManagers: managers.set_managers,

@@ -158,6 +158,7 @@ def _of_cluster(record: Record | None) -> object:
         return None
     return (
         record.encryption,
+        record.sealing_key,
         record.copies_apart,
         record.manager,
         record.managers,

@@ -5,6 +5,7 @@ from vastskyd.manager.derived.uses import user_specs
 from vastskyd.manager.rules.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.migration import leg_to_drop
 from vastskyd.manager.rules.redundancy import is_condemned
+from vastskyd.manager.state.access import seal
 from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.caches import is_cached, is_write_back
 from vastskyd.manager.state.context import PlanningContext
@@ -190,6 +191,9 @@ def _recovery_metadata(
     encryption = context.records.the_cluster().encryption
     if volume is None or segment is None or leg is None:
         return RecoveryMetadata(encryption=encryption, deleted=deleted)
+    settings, sealed = None if segment.index else settings_of(volume), b""
+    if settings and settings.grants_access and (key := context.records.the_cluster().sealing_key):
+        settings, sealed = None, seal(key, volume.id, segment.revision, settings)
     has_parity = volume.journals or LAYOUTS[volume.layout].parity_legs
     return RecoveryMetadata(
         volume_name=volume.name,
@@ -208,7 +212,8 @@ def _recovery_metadata(
         map_bytes=segment.map_bytes,
         pool=volume.pool if holds_pool(volume, segment) else None,
         sector_bytes=volume.sector_bytes,
-        settings=None if segment.index else settings_of(volume),
+        settings=settings,
+        sealed=sealed,
         key_id=volume.key_id,
         unformatted=volume.unformatted,
         parity=segment.parity,

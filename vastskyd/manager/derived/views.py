@@ -115,6 +115,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         copies_apart=cluster.copies_apart,
         transport=cluster.transport,
         default_cache=cluster.cache,
+        trust_storage_hosts=not cluster.sealing_key,
         notes=() if request.brief else _notes(context),
         problem_count=len(problems),
         worst_problems=worst_of(context, health, problems),

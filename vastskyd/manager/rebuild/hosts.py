@@ -6,7 +6,7 @@ import msgspec
 
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.model.cluster.manager_records import Generation
+from vastskyd.model.cluster.manager_records import Access, Generation
 from vastskyd.model.cluster.network import free_export_port
 from vastskyd.model.cluster.records import (
     Cluster,
@@ -29,7 +29,7 @@ class RebuildInput(msgspec.Struct, frozen=True):
     """The input of a rebuild: the cluster's identity and the hosts' inventories.
 
     `before` holds the old records if they are intact; they supply only the values that no disk
-    stores.
+    stores. Unlike a backup's records, `access` is up to date.
     """
 
     cluster: ClusterId
@@ -40,6 +40,7 @@ class RebuildInput(msgspec.Struct, frozen=True):
     now_s: float
     new_token: Callable[[int], str]
     before: ClusterState = msgspec.field(default_factory=ClusterState)
+    access: Access | None = None
 
 
 class HostRecords:

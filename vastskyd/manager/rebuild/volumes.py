@@ -25,6 +25,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from vastskyd.manager.rebuild import access
 from vastskyd.manager.rebuild.attached_segments import (
     CURRENT,
     attached_legs,
@@ -90,7 +91,7 @@ class Rebuilt(msgspec.Struct, frozen=True):
 
 def rebuild(source: RebuildInput) -> Rebuilt:
     """Returns the records for these inventories. Equal input gives equal records."""
-    return _Rebuilding(source).run()
+    return _Rebuilding(access.without_false_heads(source)).run()
 
 
 class _Rebuilding:
@@ -108,23 +109,17 @@ class _Rebuilding:
 
     def run(self) -> Rebuilt:
         self._notes += self._hosts.put()
+        self._notes += access.restore_trust(self._source, self._inventories, self._transaction)
         for volume, found in sorted(self._inventories.volumes.items()):
             self._put_volume(volume, found)
         self._notes += settle_services(self._transaction)
-        self._restore_key()
+        self._notes += access.restore_key(self._source, self._transaction)
         self._release_unused()
         self._check_attached()
         self._list_missing()
         return Rebuilt(
             self._transaction, tuple(self._missing), tuple(self._blocked), tuple(self._notes)
         )
-
-    def _restore_key(self) -> None:
-        """Disks record only the keys of volumes. If these differ, loading one selects it."""
-        cluster = self._transaction.the_cluster()
-        keys = {each.key_id for each in self._transaction.volumes.values() if each.key_id}
-        if len(keys) == 1 and not cluster.key_id:
-            self._transaction.put(msgspec.structs.replace(cluster, key_id=keys.pop()))
 
     # --- volumes ----------------------------------------------------------------------------
 
@@ -193,10 +188,15 @@ class _Rebuilding:
         self, volume: Volume, found: tuple[LocatedExtent, ...], stack: StackInventory | None
     ) -> None:
         legs = volume.segments[0].legs
+        key = self._transaction.the_cluster().sealing_key
+        opened = tuple(access.unsealed(key, each) for each in found)
+        has_settings = any(f.record.sealed or f.record.settings for f in found)
+        if has_settings and not any(f.record.settings for f in opened):
+            self._missing.append(f"the sealing key for the settings of volume {volume.name}")
         volume, notes = with_settings(
             volume,
             self._source.before.volumes.get(volume.id),
-            found,
+            opened,
             stack,
             has_missing_disk=not legs or any(self._is_unseen(leg.extent) for leg in legs),
         )

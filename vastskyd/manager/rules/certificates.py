@@ -5,6 +5,7 @@ from typing import Final
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import CaChange, CaStep, Node, Severity
 from vastskyd.model.errors import BusyError
 from vastskyd.model.protocol.certificates import DAY_S, WARNED_S, NoteCertificates, day, rejoin_hint
@@ -64,7 +65,9 @@ def renew_ca(context: PlanningContext) -> None:
             hint="`vastskyctl events` shows the progress",
         )
     wanted = msgspec.structs.replace(cluster.ca, wanted=True)
-    context.records.put(msgspec.structs.replace(cluster, ca=wanted))
+    # Whoever has the CA's key, from a manager or a backup, has the sealing key too.
+    key = cluster.sealing_key and context.new_token(SECRET_DIGITS)
+    context.records.put(msgspec.structs.replace(cluster, ca=wanted, sealing_key=key))
 
 
 def certificate_problems(context: PlanningContext) -> list[str]:

@@ -41,7 +41,8 @@ def check_formatted(volume: Volume, what: str) -> None:
 def locked_volumes(context: PlanningContext, head: NodeId) -> list[Volume]:
     """Returns the volumes that the head has or stands by for, and whose keys it lacks."""
     status, records = context.node_status[head], context.records
-    if not (records.the_cluster().key_id and status.online and status.fresh):
+    cluster = records.the_cluster()
+    if not ((cluster.key_id or cluster.key_choices) and status.online and status.fresh):
         return []
     indexes = records.indexes
     named = {*indexes.standby_for.get(head, ()), *indexes.attached_on.get(head, ())}

@@ -10,6 +10,8 @@ from vastskyd.model.units import MIB
 HEADER_BYTES: Final = MIB
 """The LUKS2 header, which precedes an encrypted volume's data. Part of the on-disk format."""
 
+CHOOSE_HINT: Final = "select the newest key on a head: `vastskyctl cluster key load --replace`"
+
 SECRET_DIGITS: Final = 64
 _ID_DIGITS: Final = 16
 _ID = re.compile(rf"[0-9a-f]{{{_ID_DIGITS}}}")

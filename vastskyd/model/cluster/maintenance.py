@@ -6,6 +6,8 @@ from typing import ClassVar
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 
+SHUTDOWN_S = 1800.0  # a server with a lot of memory takes minutes to reboot
+
 
 class Maintenance(SparseRecord):
     """While a node has this record, its copies are not rebuilt elsewhere."""

@@ -4,8 +4,10 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.ids import DiskId, JobId, NodeId
+from vastskyd.model.ids import ClusterId, DiskId, JobId, NodeId
 from vastskyd.model.record import PointInTime, SparseRecord
+
+STORAGE_ONLY = frozenset({Role.STORAGE})
 
 
 class Retired(SparseRecord):
@@ -69,3 +71,15 @@ class Generation(SparseRecord):
     """The number of manager starts. It forms the upper half of each revision."""
 
     number: int
+
+
+class Access(SparseRecord):
+    """A copy of what a rebuild must not take from other hosts. It is stored beside the database."""
+
+    cluster: ClusterId
+    roles: Mapping[NodeId, tuple[Role, ...]]
+    sealing_key: str = ""
+    key_id: str = ""
+
+    def trusts(self, node: NodeId) -> bool:
+        return not self.sealing_key or {*self.roles.get(node, STORAGE_ONLY)} != STORAGE_ONLY

@@ -127,6 +127,8 @@ class Cluster(SparseRecord):
         "abandoned_managers": 3,
         "key_id": 2,
         "cache": 2,
+        "key_choices": 3,
+        "sealing_key": 3,
     }
 
     id: ClusterId
@@ -148,6 +150,10 @@ class Cluster(SparseRecord):
     """The cache mode of new volumes."""
     key_id: str = ""
     """The key of new encrypted volumes (keys.py); empty if there is none."""
+    key_choices: tuple[str, ...] = ()
+    """The keys that a rebuild has found, until the user selects one."""
+    sealing_key: str = ""
+    """Encrypts the secrets in disk metadata. Empty if storage hosts are trusted."""
 
 
 class Node(SparseRecord):

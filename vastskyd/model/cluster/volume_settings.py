@@ -33,6 +33,11 @@ class VolumeSettings(SparseRecord):
     uses: tuple[Use, ...] = ()
     last_use: int = 0
 
+    @property
+    def grants_access(self) -> bool:
+        """Whether they name clients or contain secrets."""
+        return self.serving is not None or self.store is not None
+
 
 _NONE: Final = VolumeSettings()
 

@@ -85,7 +85,8 @@ def unstored_settings(description: DiskDescription) -> tuple[str, ...]:
 
 
 def _has_lost_settings(old: ExtentRecord, new: ExtentRecord) -> bool:
-    return new.settings is None and old.settings not in (None, VolumeSettings())
+    had_some = bool(old.sealed) or old.settings not in (None, VolumeSettings())
+    return had_some and not (new.sealed or new.settings)
 
 
 def _excess_bytes(description: DiskDescription) -> int:
@@ -117,11 +118,11 @@ def _with_fewer_hosts(description: DiskDescription) -> DiskDescription:
 def _with_fewer_settings(description: DiskDescription) -> DiskDescription:
     """Omits the largest settings until the metadata fits."""
     extents, excess_bytes = list(description.extents), _excess_bytes(description)
-    sizes = [len(msgspec.msgpack.encode(each.settings)) for each in extents]
+    sizes = [len(msgspec.msgpack.encode(each.sealed or each.settings)) for each in extents]
     for index in sorted(range(len(extents)), key=sizes.__getitem__, reverse=True):
-        if excess_bytes > 0 and extents[index].settings is not None:
+        if excess_bytes > 0 and (extents[index].sealed or extents[index].settings):
             excess_bytes -= sizes[index]
-            extents[index] = msgspec.structs.replace(extents[index], settings=None)
+            extents[index] = msgspec.structs.replace(extents[index], settings=None, sealed=b"")
     return msgspec.structs.replace(description, extents=tuple(extents))
 
 

@@ -83,6 +83,8 @@ class HostInventory(SparseRecord):
     started. `unreadable` describes enrolled disks that cannot be read.
     """
 
+    ADDED: ClassVar[Mapping[str, int]] = {"key_ids": 3}
+
     node: NodeId
     roles: tuple[Role, ...]
     addresses: tuple[str, ...]
@@ -94,6 +96,7 @@ class HostInventory(SparseRecord):
     servers: tuple[ExportServerInventory, ...] = ()
     exports: tuple[ExportInventory, ...] = ()
     stacks: tuple[StackInventory, ...] = ()
+    key_ids: tuple[str, ...] = ()
 
 
 class InventoriedHost(msgspec.Struct, frozen=True):

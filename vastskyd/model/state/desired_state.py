@@ -62,6 +62,7 @@ class RecoveryMetadata(SparseRecord):
         "parity": 2,
         "segment_copies": 2,
         "volume_layout": 2,
+        "sealed": 3,
     }
 
     segment_length_bytes: int = 0
@@ -102,6 +103,8 @@ class RecoveryMetadata(SparseRecord):
     """The segment's own number of copies; 0 if it uses the volume's."""
     volume_layout: Layout | None = None
     """The layout to which `copies` belongs. Set only if the volume has or is to get parity."""
+    sealed: bytes = b""
+    """Replaces `settings` that storage hosts must not read or change. Older releases drop it."""
 
 
 class ExtentSpec(SparseRecord):

@@ -357,6 +357,7 @@ class NodeReportedState(SparseRecord):
         "backups": 2,
         "knows_backups": 2,
         "shared_volumes": 2,
+        "sealing": 3,
         "write_back": 2,
         "first_generation": 3,
     }
@@ -406,5 +407,7 @@ class NodeReportedState(SparseRecord):
     """Whether the node's release supports backups, as a head and as a manager."""
     shared_volumes: bool = False
     """Whether the node's release supports shared volumes, in all roles."""
+    sealing: bool = False
+    """Whether the node's release stores sealed settings, and can restrict storage hosts."""
     write_back: bool = False
     """Whether the node's release supports write-back caching."""

@@ -120,6 +120,8 @@ def init(
         field=requests.SetCopiesApart.copies_apart, type=choice(FailureDomain))  # fmt: skip
 @option("--transport", field=requests.SetClusterTransport.transport, type=choice(Transport))
 @option("--default-cache", field=requests.SetClusterCache.cache, type=choice(CacheMode))
+@option("--trust-storage-hosts/--no-trust-storage-hosts", "trusted",
+        field=requests.SetStorageTrust.trusted, default=None)  # fmt: skip
 @option("--manager", "managers", field=requests.SetManagers.managers, multiple=True,
         metavar="NODE", shell_complete=node_names)  # fmt: skip
 @change_options
@@ -129,12 +131,13 @@ def set_(
     copies_apart: str | None,
     transport: str | None,
     default_cache: str | None,
+    trusted: bool | None,
     managers: tuple[str, ...],
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
 ) -> None:
-    """Change the failure domain, the defaults of new volumes, or the manager nodes.
+    """Change the failure domain, the defaults of new volumes, trust, or the manager nodes.
 
     With the failure domain `disk`, copies are still placed on different hosts where there is space.
     Existing copies that violate a new rule are moved as soon as space allows. Existing volumes keep
@@ -163,9 +166,13 @@ def set_(
     if default_cache:
         mode = CacheMode(default_cache)
         changes[f"--default-cache {mode}"] = requests.SetClusterCache(cache=mode)
+    if trusted is not None:
+        flag = "--trust-storage-hosts" if trusted else "--no-trust-storage-hosts"
+        changes[flag] = requests.SetStorageTrust(trusted=trusted)
     if bool(changes) == bool(managers):
         raise click.UsageError(
-            "specify --failure-domain, --transport or --default-cache, or --manager alone"
+            "specify --failure-domain, --transport, --default-cache or --[no-]trust-storage-hosts,"
+            " or --manager alone"
         )
     with connect() as client:
         if managers:
@@ -181,6 +188,8 @@ def set_(
         )
         if copies_apart and not (options.dry_run or as_json):
             _warn_without_space(client)
+        if trusted is False and not (options.dry_run or as_json):
+            say("next: `vastskyctl cluster backup`; older backups lack the sealing key", err=True)
 
 
 def _warn_without_space(client: "Client") -> None:

@@ -79,12 +79,13 @@ def _is_file() -> bool:
 
 @key.command(cls=CommandWithSecret)
 @file_option("--key-file", "Read the key from FILE instead of standard input.")
+@option("--replace", field=requests.LoadKey.replace, is_flag=True)
 @json_option
-def load(key_file: str | None, as_json: bool) -> None:
+def load(key_file: str | None, replace: bool, as_json: bool) -> None:
     """Store a key on this head, so that it can attach encrypted volumes.
 
     Run this once on each head. The key must be the cluster's, or that of one of its volumes. A
-    cluster without a key adopts it.
+    cluster without a key adopts it, unless it has used several; select one with --replace then.
 
     \b
     Examples:
@@ -99,7 +100,7 @@ def load(key_file: str | None, as_json: bool) -> None:
     text = secret_from(key_file, "key")
     id_of_key(text)
     with connect() as client:
-        loaded = client.ask(requests.LoadKey(key=text), views.LoadedKey)
+        loaded = client.ask(requests.LoadKey(key=text, replace=replace), views.LoadedKey)
     if as_json:
         print_json(loaded)
     else:

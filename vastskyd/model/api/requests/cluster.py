@@ -197,6 +197,14 @@ class SetCopiesApart(ChangeRequest):
     """Whether the copies of a volume must be on different hosts, or only on different disks."""
 
 
+class SetStorageTrust(ChangeRequest):
+    """Sets whether hosts with only the storage role are trusted like heads."""
+
+    trusted: bool
+    """Whether hosts with only the storage role may change the cluster, and read the secrets in
+    their disks' metadata."""
+
+
 class SetManagers(ChangeRequest):
     """Sets the nodes that run the manager."""
 

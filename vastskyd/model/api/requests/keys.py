@@ -1,5 +1,8 @@
 """Defines the requests for the keys of encrypted volumes."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.api.requests.base import ChangeRequest, UserRequest
 
 
@@ -15,5 +18,9 @@ class SetKey(ChangeRequest):
 class LoadKey(UserRequest):
     """Stores a key on this head. The local host answers this request itself."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"replace": 3}
+
     key: str
     """The key, as `vastskyctl cluster key create` has printed it."""
+    replace: bool = False
+    """Also make it the key of new encrypted volumes."""

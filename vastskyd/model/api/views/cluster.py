@@ -122,6 +122,7 @@ class ClusterStatus(Record):
         "volume_bytes": 2,
         "tolerated_failures": 2,
         "default_cache": 2,
+        "trust_storage_hosts": 3,
     }
 
     cluster: ClusterId
@@ -192,6 +193,8 @@ class ClusterStatus(Record):
     """The cache mode of new volumes."""
     key_id: str = ""
     """The id of the key of new encrypted volumes; empty if the cluster has none."""
+    trust_storage_hosts: bool = True
+    """Whether hosts with only the storage role may change the cluster."""
 
 
 class JobList(Record):
