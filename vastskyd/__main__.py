@@ -2,9 +2,12 @@
 
 import sys
 
+from vastskyd.core_dumps import omit_memory
+
 
 def main() -> None:
     """Runs the program. Clients wait for `--tickle` during a failover, so it bypasses argparse."""
+    omit_memory()
     match sys.argv[1:]:
         case ["--tickle", directory] if directory.startswith("/"):
             from vastskyd.transports.served import tickle  # noqa: PLC0415 — see above

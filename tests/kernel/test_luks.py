@@ -212,3 +212,8 @@ async def test_stored_keys_are_encrypted_and_bound_to_the_host(tmp_path: Path) -
     assert copied.ids() == ()
     await copied.store(KEY)
     assert copied.ids() == (key_id,)
+
+
+async def test_stored_keys_are_bound_to_no_pcr(tmp_path: Path) -> None:
+    await KeyFiles(tmp_path, private_files.write, ("echo",)).store(KEY)
+    assert "--tpm2-pcrs=" in (tmp_path / id_of_key(KEY)).read_text().split()

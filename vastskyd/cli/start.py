@@ -4,6 +4,8 @@ most of a short command's run time."""
 import os
 import signal
 
+from vastskyd.core_dumps import omit_memory
+
 _INTERRUPTED = 130  # as in exit_codes, which is not loaded yet
 
 
@@ -16,6 +18,7 @@ def main() -> None:
     handles_sigint = signal.getsignal(signal.SIGINT) is signal.default_int_handler
     if handles_sigint:
         signal.signal(signal.SIGINT, _exit_interrupted)
+    omit_memory()
     from vastskyd.cli.main import main as vastskyctl  # noqa: PLC0415 - slow to load
 
     try:

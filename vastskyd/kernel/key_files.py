@@ -80,5 +80,7 @@ class KeyFiles:
 
     async def _run(self, verb: str, key_id: str, text: str) -> str:
         """The name is authenticated, so a file never yields another key than its name says."""
-        argv = (*self._launcher, "systemd-creds", f"--name=vastsky.key-{key_id}", verb, "-", "-")
+        # By default systemd 257 binds it to PCR 7, which a Secure Boot update changes.
+        options = (f"--name=vastsky.key-{key_id}", "--tpm2-pcrs=")
+        argv = (*self._launcher, "systemd-creds", *options, verb, "-", "-")
         return (await subprocesses.run(argv, TIMEOUT_S, text=text)).output.strip()

@@ -21,7 +21,10 @@ OUTPUT_MAX_BYTES = 4 * 1024 * 1024
 ERROR_LINES = 4
 
 # Runs a command outside vastskyd's restrictive sandbox.
-BY_SYSTEMD = ("systemd-run", "--quiet", "--collect", "--wait")
+BY_SYSTEMD = (
+    "systemd-run", "--quiet", "--collect", "--wait",
+    "--property=LimitCORE=0", "--property=CoredumpFilter=elf-headers",  # some handle keys
+)  # fmt: skip
 
 # A killed process may sleep in the kernel until its I/O returns.
 REAP_TIMEOUT_S = 1.0

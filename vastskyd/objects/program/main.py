@@ -14,6 +14,7 @@ import click
 from click.core import ParameterSource
 
 from vastskyd import __version__
+from vastskyd.core_dumps import omit_memory
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.protocol.object_units import LIBRARIES
 from vastskyd.model.units import parse_duration_s
@@ -143,6 +144,7 @@ def main(context: click.Context, /, **options: Any) -> None:
 
     DIR is created if necessary, with an access key in DIR/credentials. See vastsky-objects(1).
     """
+    omit_memory()
     _check_combinations(context)
     plan = _plan(options)
     if missing := [name for name in LIBRARIES if find_spec(name) is None]:
