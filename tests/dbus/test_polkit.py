@@ -198,11 +198,21 @@ async def test_each_change_needs_its_polkit_action(
     reply = await ask(bus, path, member, signature, body)
     assert reply.error_name == DENIED
     assert ACTION + action in reply.body[0]
-    assert polkit.asked == [(str(bus.unique_name), ACTION + action, details, 0)]
+    assert polkit.asked == [
+        (str(bus.unique_name), ACTION + action, details | {"method": member}, 0)
+    ]
     assert not cluster.changes()
     polkit.answer = (True, False)
     assert (await ask(bus, path, member, signature, body)).error_name is None
     assert len(cluster.changes()) == 1
+
+
+async def test_destroy_data_alone_gives_no_access(bus: MessageBus, polkit: FakePolkit) -> None:
+    polkit.answer = (True, False)
+    await ask(bus, VOLUME, "ServeMount", "a{sv}", [{"mkfs": TRUE}])
+    await ask(bus, VOLUME, "Attach", "sa{sv}", ["m1", {"force": TRUE}])
+    asked = [action.removeprefix(ACTION) for _, action, *_ in polkit.asked]
+    assert asked == ["destroy-data", "change-volume", "destroy-data", "attach-volume"]
 
 
 async def test_change_uses_the_id_that_polkit_was_asked_about(
@@ -214,7 +224,7 @@ async def test_change_uses_the_id_that_polkit_was_asked_about(
     await ask(bus, VOLUME, "Delete", "a{sv}", [{}])
     await ask(bus, enrolled, "Retire", "a{sv}", [{}])
     assert [details for _, _, details, _ in polkit.asked] == [
-        DATA, {"object": "d1", "name": "m1:/dev/sdb"},
+        DATA | {"method": "Delete"}, ENROLLED | {"method": "Retire"},
     ]  # fmt: skip
     delete, retire = cluster.changes()
     assert isinstance(delete, requests.DeleteVolume)
@@ -240,7 +250,7 @@ async def test_names_are_made_safe_for_the_dialogue(
     """For a NUL byte, the bus would close the connection of vastskyd."""
     reply = await ask(bus, ObjectRef(Kind.DISK, name).path, "Enrol", "a{sv}", [{}])
     assert reply.error_name == DENIED
-    assert [details for _, _, details, _ in polkit.asked] == [{"object": shown, "name": shown}]
+    assert [(each["object"], each["name"]) for _, _, each, _ in polkit.asked] == [(shown, shown)]
 
 
 async def test_reading_does_not_ask_polkit(bus: MessageBus, polkit: FakePolkit) -> None:

@@ -25,7 +25,7 @@ from tests.requirements import CAP_SYS_ADMIN, require_capability, require_progra
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.cli import polkit_agent
 from vastskyd.cli.polkit_agent import PROGRAM as PKTTYAGENT
-from vastskyd.dbus.interfaces import DISK, MANAGER, VOLUME
+from vastskyd.dbus.interfaces import DISK, MANAGER, NODE, VOLUME
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
 from vastskyd.dbus.server import serve
 from vastskyd.model.api import requests
@@ -45,6 +45,8 @@ RULE = """
 polkit.addRule(function(action, subject) {
     if (action.id == "org.vastsky.vastsky1.attach-volume" && subject.user == "nobody"
         && action.lookup("name") == "data")
+        return polkit.Result.YES;
+    if (action.id == "org.vastsky.vastsky1.manage-nodes" && action.lookup("method") == "Maintain")
         return polkit.Result.YES;
 });
 """
@@ -128,6 +130,22 @@ async def test_polkit_rule_allows_one_action_on_one_volume(
     for each in changes:
         assert isinstance(each, requests.ChangeRequest)
         assert each.asked_by == "uid 65534 on m1"
+
+
+@needs_root
+async def test_polkit_rule_allows_maintenance_without_tokens(
+    bus_with_polkit: str, cluster: FakeCluster
+) -> None:
+    server = await serve(cluster, bus_with_polkit)
+    calls = [
+        (ObjectRef(Kind.NODE, "store2").path, NODE.name, "Maintain", ["a{sv}"]),
+        (ROOT, MANAGER.name, "CreateToken", ["as", "a{sv}"]),
+    ]
+    try:
+        answers = await call_as_nobody(bus_with_polkit, calls)
+    finally:
+        await server.close()
+    assert list(answers.values()) == ["ok", f"{BUS_NAME}.Error.DeniedCanObtain"]
 
 
 @needs_root

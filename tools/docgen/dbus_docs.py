@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 from tools.docgen.record_docs import docs_of
 from vastskyd.dbus.interface_types import SILENT, Interface, Method, Property
-from vastskyd.dbus.polkit_actions import Action
 from vastskyd.dbus.variants import members
 
 # Return values and signal arguments that are not records.
@@ -39,7 +38,8 @@ def method_rules(method: Method) -> Iterator[str]:
         yield f"Errors: {', '.join(error.code for error in method.raises)}."
     if method.action is not None:
         options = " or ".join(method.destroys)
-        unless = f", with {options} {Action.DESTROY_DATA.id}" if options else ""
+        actions = " and ".join(each.id for each in method.destroying_actions)
+        unless = f", with {options} {actions}" if options else ""
         yield f"polkit: {method.action.id}{unless}."
 
 

@@ -96,9 +96,9 @@ for a password only if the message allows interaction and *auth.no\\_user\\_inte
 set. vastskyd waits {POLKIT_TIMEOUT_S:.0f} seconds for its answer, or {PROMPT_TIMEOUT_S:.0f} if it
 may ask for a password. If polkit is not running, only root may change anything.
 
-Rules can use two details: *object* is the object's id, and *name* its name, which the password
-dialogue shows. CreateVolume and InitCluster have only *name*; CreateToken, SetCopiesApart, RenewCa,
-JoinCluster, BeginRecovery and FinishRecovery have neither. A name in a path is replaced by the id
+Rules can use three details: *method* is the method's name, *object* the object's id, and *name* its
+name, which the password dialogue shows. Methods of Manager have no *object*, and a *name* only if
+they take one. A name in a path is replaced by the id
 before polkit is asked, so the call always changes the object that was authorized.
 """
 

@@ -9,8 +9,30 @@ _ACTS = "vastskyd/manager/commands/dispatch.py"
 
 _POLKIT = "tests/dbus/test_polkit.py"
 _ASKED = "tests/sim/test_commands.py"
+_STORAGE = "tests/sim/test_storage_host_access.py"
 
 MUTANTS = (
+    mutant(
+        "storage-hosts-are-trusted",
+        "a storage host changes the cluster",
+        "vastskyd/manager/supervisor.py",
+        ("return access_of(records).trusts(peer)", "return True"),
+        f"{_STORAGE}::test_a_storage_host_acts_only_for_itself",
+    ),
+    mutant(
+        "secrets-are-not-sealed",
+        "disk metadata contains secrets in clear",
+        "vastskyd/manager/derived/desired_state.py",
+        ("settings, sealed = None, seal(", "settings, sealed = settings, seal("),
+        f"{_STORAGE}::test_secrets_reach_storage_hosts_only_while_they_are_trusted",
+    ),
+    mutant(
+        "rebuild-believes-roles",
+        "a storage host becomes a head in a rebuild",
+        "vastskyd/manager/rebuild/volumes.py",
+        ("access.without_false_heads(source)", "source"),
+        f"{_STORAGE}::test_a_rebuild_ignores_forged_roles_and_settings",
+    ),
     mutant(
         "act-by-name",
         "who polkit let change one volume changes another that has its name by now",
@@ -36,7 +58,7 @@ MUTANTS = (
         "wipe-as-enrol",
         "who may enrol empty disks may destroy what is on others",
         _TABLE,
-        ("return Action.DESTROY_DATA", "return self.action"),
+        ("return self.destroying_actions", "return (self.action,)"),
         f"{_POLKIT}::test_each_change_needs_its_polkit_action",
     ),
     mutant(

@@ -146,15 +146,16 @@ class Service:
         """
         caller = call.sender or ""
         parsed = method.parse(call.body, "" if ref is None else ref.name)
-        action = method.action_for(parsed.request)
         uid = await self._authorizer.uid(caller)
-        if action is not None and not self._authorizer.trusts(uid):
+        if not self._authorizer.trusts(uid):
             object_id, details = await self._resolve(method, ref, parsed.request)
             parsed = method.parse(call.body, object_id)
             may_ask = bool(call.flags & MessageFlag.ALLOW_INTERACTIVE_AUTHORIZATION)
-            await self._authorizer.authorize(
-                caller, uid, action, details, interactive=may_ask and not parsed.silent
-            )
+            details["method"] = method.name
+            for action in method.actions_for(parsed.request):
+                await self._authorizer.authorize(
+                    caller, uid, action, details, interactive=may_ask and not parsed.silent
+                )
         log.info("%s of %s by uid %d", method.name, call.path, uid)
         if isinstance(parsed.request, requests.ChangeRequest):
             return msgspec.structs.replace(parsed.request, asked_by=self._user(uid))

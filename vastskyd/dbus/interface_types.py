@@ -51,7 +51,7 @@ class Method:
     request: type[Record]
     description: str
     action: Action | None = None  # the required polkit action; None: all users may call
-    destroys: tuple[str, ...] = ()  # options that require Action.DESTROY_DATA instead
+    destroys: tuple[str, ...] = ()  # options that require Action.DESTROY_DATA
     target: tuple[str, ...] = ()  # members that the object's name contains, separated by colons
     arguments: tuple[str, ...] | None = None  # None: as described above
     options: tuple[str, ...] | None = None  # None: as described above
@@ -161,10 +161,17 @@ class Method:
             raise InvalidError(f"{self.name} needs an object named {wanted}, not {name!r}")
         return dict(zip(self.target, parts, strict=True))
 
-    def action_for(self, request: Record) -> Action | None:
+    @property
+    def destroying_actions(self) -> tuple[Action, ...]:
+        """The actions for `destroys`. The right to destroy a volume gives no access to it."""
+        if self.action is Action.ATTACH_VOLUME or self.action is Action.CHANGE_VOLUME:
+            return Action.DESTROY_DATA, self.action
+        return (Action.DESTROY_DATA,)
+
+    def actions_for(self, request: Record) -> tuple[Action, ...]:
         if any(getattr(request, option) for option in self.destroys):
-            return Action.DESTROY_DATA
-        return self.action
+            return self.destroying_actions
+        return () if self.action is None else (self.action,)
 
     def answer_body(self, answer: Record) -> list[Any]:
         """Converts the answer to the method's output arguments."""
