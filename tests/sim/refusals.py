@@ -5,6 +5,7 @@ from vastskyd.dbus.interfaces import INTERFACES
 from vastskyd.model.api import requests
 from vastskyd.model.errors import (
     ConflictError,
+    DeniedError,
     DeviceError,
     InvalidError,
     NoSpaceError,
@@ -30,6 +31,8 @@ def is_documented(request: Record, error: VastskyError) -> bool:
     )
     if isinstance(error, (*own, *OF_ANY)):
         return True
+    if isinstance(error, DeniedError):
+        return any(m.request is type(request) and m.action for i in INTERFACES for m in i.methods)
     is_act = isinstance(request, requests.ChangeRequest)
     if isinstance(error, ConflictError):
         return NO_RECORDS in error.message or (

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from vastskyd.model.cluster.manager_records import Access
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import DamagedError, NotFoundError
 from vastskyd.store.database_file import SqliteDatabaseFile
 from vastskyd.store.sqlite import SqliteStore
@@ -120,3 +122,14 @@ def test_leftover_of_an_interrupted_replace_is_ignored(path: Path) -> None:
     assert database.open().load() == {"k": {"a": b"new", "b": b"too"}}
     database.close()
     assert sorted(p.name for p in path.parent.iterdir()) == ["manager.db", "manager.db.lock"]
+
+
+def test_access_file_is_private_and_outlives_the_database(path: Path) -> None:
+    database, file = SqliteDatabaseFile(path), path.with_name("access.json")
+    assert database.access() is None
+    access = Access(cluster="c", roles={"s1": (Role.STORAGE,)}, sealing_key="1" * 64)
+    database.save_access(access)
+    database.replace(NEW, NOW_S)
+    assert (database.access(), file.stat().st_mode & 0o777) == (access, 0o600)
+    file.write_text("{")
+    assert database.access() is None

@@ -95,6 +95,7 @@ All users may read. Changes are allowed for root, and for users whom
 for a password only if the message allows interaction and *auth.no\\_user\\_interaction* is not
 set. vastskyd waits {POLKIT_TIMEOUT_S:.0f} seconds for its answer, or {PROMPT_TIMEOUT_S:.0f} if it
 may ask for a password. If polkit is not running, only root may change anything.
+A host with only the storage role may only enrol its own disks, unless SetStorageTrust was called.
 
 Rules can use three details: *method* is the method's name, *object* the object's id, and *name* its
 name, which the password dialogue shows. Methods of Manager have no *object*, and a *name* only if
