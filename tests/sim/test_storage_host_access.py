@@ -46,7 +46,6 @@ def blank(kind: type[Record]) -> Record:
 async def known_to_storage_hosts(cluster: SimCluster) -> bytes:
     """Returns their desired states and disk metadata, once these are up to date."""
     await cluster.until("all hosts are updated", 20, lambda: _is_updated(cluster))
-    await asyncio.sleep(3)
     hosts = [m for m in cluster.members.values() if m.identity.roles == (Role.STORAGE,)]
     desired = [host._agent._desired for host in hosts]
     disks = [h._storage.description(d.id) for h in hosts for d in h._agent._desired.storage.disks]
@@ -54,7 +53,8 @@ async def known_to_storage_hosts(cluster: SimCluster) -> bytes:
 
 
 def _is_updated(cluster: SimCluster) -> bool:
-    return cluster.members["h1"].manager.has_updated_all
+    statuses = cluster.members["h1"].manager._current._node_status
+    return all(statuses[node].current for node in cluster.members)
 
 
 def test_a_storage_host_may_send_exactly_the_requests_that_need_no_polkit_action() -> None:
@@ -137,6 +137,19 @@ def test_the_setting_holds_during_and_after_a_rebuild(trusted: bool) -> None:
                     await cluster.ask(request, by="s1")
             await cluster.ask(request, by="s1" if trusted else "h2")
         assert (await cluster.status()).trust_storage_hosts == trusted
+
+    simulate(body)
+
+
+def test_no_manager_starts_a_recovery_for_a_storage_host() -> None:
+    async def body(cluster: SimCluster) -> None:
+        managers = ("h1", "h2", "s1")
+        await cluster.do(requests.SetManagers(managers=managers))
+        for name in managers:
+            for request in (requests.BeginRecovery(), requests.FinishRecovery()):
+                with pytest.raises(DeniedError):
+                    await cluster.members[name].manager.route("s2", request)
+        await cluster.ask(requests.RenewCa(), by="s1")
 
     simulate(body)
 

@@ -364,7 +364,7 @@ class ManagerSupervisor:
                 return access_of(records).trusts(peer)
             case RecoveryMode() if isinstance(request, _RECOVERY):
                 return self._current.trusts(peer)
-            case Standby() if self._shared and isinstance(request, requests.BeginRecovery):
+            case Standby() if self._shared and isinstance(request, _RECOVERY):
                 return access_of(read(await self._shared.last_known())).trusts(peer)
         return True
 
