@@ -22,6 +22,7 @@ from vastskyd.model.errors import InvalidError
 __all__ = ["bus_address", "cluster"]
 
 TOP = Path(__file__).parents[2]
+WITH_DATA_FILE = "<source file='/a'><dataStore><source dev='/dev/vastsky/b'/></dataStore></source>"
 ID = "0123456789abcdef01234567"
 PROGRAM = "import sys; from vastskyd.drivers.libvirt.hook import main; sys.exit(main())"
 
@@ -37,6 +38,9 @@ PROGRAM = "import sys; from vastskyd.drivers.libvirt.hook import main; sys.exit(
         (disk("a", "<backingStore><source dev='/dev/vastsky/b'/></backingStore>"),
          {"a": False, "b": True}),
         (disk("a", "<mirror><source dev='/dev/vastsky/b'/></mirror>"), {"a": False, "b": False}),
+        (f"<disk>{WITH_DATA_FILE}</disk>", {"b": False}),
+        (disk("a", f"<mirror>{WITH_DATA_FILE}</mirror>"), {"a": False, "b": False}),
+        (disk("a", f"<backingStore>{WITH_DATA_FILE}</backingStore>"), {"a": False, "b": True}),
         (disk("a@monday") + disk(f"by-id/{ID}-part1") + disk("../sda"), {}),
         ("<disk type='block' device='cdrom'/><disk><source file='/a.qcow2'/></disk>", {}),
     ],

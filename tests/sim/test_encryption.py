@@ -404,6 +404,7 @@ def test_share_gets_only_heads_with_the_key() -> None:
         view = await share_view(cluster)
         assert (view.head, view.standby, view.size_bytes) == (HEAD, (), 24 * MIB)
         assert served(cluster, HEAD).device == cluster.world.hosts[HEAD]._volume("docs").path
+        assert served(cluster, HEAD).encrypted
 
     simulate(body, with_keys=False)
 

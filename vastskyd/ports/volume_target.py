@@ -35,6 +35,8 @@ class ServedVolume(msgspec.Struct, frozen=True):
     versions: tuple[PreviousVersion, ...] = ()
     objects: ObjectService | None = None
     """Set for a volume of an object store. Its floating address is in the host's namespace."""
+    encrypted: bool = False
+    """If so, unwritten blocks do not read as zeros."""
 
 
 class ServiceStatus(msgspec.Struct, frozen=True):

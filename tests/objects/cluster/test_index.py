@@ -104,6 +104,18 @@ def test_a_lost_index_or_another_version_is_refused(index):
     assert not list(index.mount.iterdir())
 
 
+def test_fedoras_previous_version_does_not_serve(site, index):
+    index.kill("index")
+    programs = site.directory / "pgsql/postgresql-old/bin"
+    for each in (programs.parent.parent, programs.parent):
+        each.mkdir()
+        each.chmod(0o755)
+    programs.symlink_to(find_programs())
+    index.postgresql = (str(programs),)
+    index.change()
+    assert "can only upgrade" in index.refusal("index")
+
+
 def next_version(directory: Path) -> Path:
     """Without a second version, the installed one runs under the next number."""
     if other := os.environ.get("VASTSKY_TEST_NEXT_POSTGRESQL"):

@@ -23,6 +23,12 @@ def test_the_most_specific_network_comes_first() -> None:
     ]
 
 
+def test_the_network_of_all_ipv4_clients_has_a_netmask() -> None:
+    networks = (NfsNetwork("0.0.0.0/0"), NfsNetwork("10.0.0.0/8"))
+    clients = exports(shared(nfs=networks)).split()[1:]
+    assert [each.partition("(")[0] for each in clients] == ["10.0.0.0/8", "0.0.0.0/0.0.0.0"]
+
+
 def test_nothing_is_exported_without_a_network() -> None:
     assert exports(shared()) == ""
 

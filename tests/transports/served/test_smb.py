@@ -255,3 +255,11 @@ def test_server_is_browsable_and_its_identity_is_fixed(server: Server) -> None:
     assert f"S-1-5-21-4294967295-1-2309737967-{2 * ALICE.uid + 1000} " in call("lookupnames alice")
     assert "NT_STATUS_PASSWORD_RESTRICTION" in call("chgpasswd2 alice first another-one")
     assert "blocks available" in server.ask("alice%first", "ls")
+
+
+@pytest.mark.long
+def test_names_that_samba_also_knows_as_groups_or_sids_can_connect(server: Server) -> None:
+    special = ("none", "s-1-5-7", "users")
+    server.reload(shared(*(ShareUser(n, 3000 + i, ALICE.nt_hash) for i, n in enumerate(special))))
+    for name in special:
+        assert "blocks available" in server.ask(f"{name}%first", "ls"), name

@@ -13,6 +13,7 @@ from tests.transports.test_served import ID, ISCSI, SERVICE, SHARE
 from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Mount
 from vastskyd.model.units import MIB
+from vastskyd.ports.volume_target import PreviousVersion
 from vastskyd.transports.served import file_system, plan
 from vastskyd.transports.served.directory import Applied, SettingsDirectory
 
@@ -197,6 +198,79 @@ def test_a_shutdown_of_xfs_is_a_problem(head, mounted):
         head.sh(f"fsfreeze --unfreeze {MOUNT}")
     head.sh(f"xfs_io -x -c shutdown {MOUNT}")
     assert "was shut down" in problem()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("last", [4001, 4002, 4003])
+def test_an_interrupted_change_of_owners_is_completed_on_any_head(head, device, last):
+    mount = Mount(create=True, owner="db")
+    head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
+    assert head.step("mount_start", "id() { echo 4001; }") == ""
+    head.sh(f"cd {MOUNT}; mkdir a b other; chown 4001:4001 a b; chown 7:7 other")
+    head.sh(f"cd {MOUNT}; ln -s 7:7 .vastsky-owner-7:7; chown -h 4001 .vastsky-owner-7:7")
+    dies = f"id() {{ echo 4002; }}; find() {{ chown 4002:4002 {MOUNT}/a; return 1; }}"
+    assert "cannot change" in head.step("mount_start", dies)
+    assert head.step("mount_stop") == head.step("mount_start", f"id() {{ echo {last}; }}") == ""
+    owners = head.sh(f"cd {MOUNT}; stat -c %u:%g . a b other").split()
+    assert owners == [f"{last}:{last}"] * 3 + ["7:7"]
+    assert "vastsky" not in head.sh(f"ls -A {MOUNT}")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["ext2", "ext3", "minix"])
+def test_only_supported_file_systems_are_mounted(head, device, kind):
+    head.sh(f"mkfs.{kind} {device}")
+    problem = head.step("mount_start")
+    assert "only ext4, XFS and Btrfs" in problem if kind == "minix" else not problem
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["ext4", "minix"])
+def test_only_supported_snapshots_are_mounted(head, device, kind):
+    head.sh(f"mkfs.{kind} {device}")
+    head.configure(replace(SHARE, versions=(PreviousVersion("20261225-020000", device),)))
+    head.directory.mark_started(started=True)
+    assert head.step("mount_reload", 'mount() { : >/run/tried; command mount "$@"; }') == ""
+    is_mounted = "20261225" in head.sh("cat /proc/mounts")
+    assert head.path("/run/tried").exists() == is_mounted == (kind == "ext4")
+
+
+FILL_BLOCKS = (
+    "for n in 1M 4k 1k; do dd if=/dev/zero of=$n bs=$n oflag=append conv=notrunc || :; done"
+)
+FILL_INODES = "seq 200 | xargs touch || :"
+# As SQLite does for each transaction of nfsdcld.
+JOURNAL = f"cd {MOUNT}/state/nfs; dd if=/dev/zero of=journal bs=64k count=1 conv=fsync; rm journal"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_new", [True, False])
+def test_users_cannot_take_the_space_of_nfs_client_records(head, device, is_new):
+    if not is_new:
+        head.sh(f"mkfs.ext4 -q -T default -m 0 {device}")
+    head.configure(replace(SHARE, serving=replace(SHARE.serving, mount=Mount(create=True))), device)
+    assert head.step("mount_start") == ""
+    assert "No space" in head.sh(f"cd {MOUNT}/files; setpriv --reuid=7 sh -c '{FILL_BLOCKS}'")
+    head.sh(JOURNAL)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fill", [FILL_BLOCKS, FILL_INODES], ids=["blocks", "inodes"])
+def test_a_share_that_root_has_filled_has_space_after_a_failover(head, device, fill):
+    head.sh(f"mkfs.ext4 -q -T default -m 0 -N 64 {device}")
+    head.configure(SHARE, device)
+    assert head.step("mount_start") == ""
+    for _ in range(2):
+        assert "No space" in head.sh(f"cd {MOUNT}/files; {fill}")
+        assert head.step("mount_stop") == head.step("mount_start") == ""
+        head.sh(JOURNAL)
+
+
+@pytest.mark.parametrize("encrypted", [True, False])
+def test_only_a_plain_share_is_assumed_to_read_as_zeros(encrypted):
+    serving = replace(SHARE.serving, mount=Mount(create=True))
+    files = plan.files(replace(SHARE, serving=serving, encrypted=encrypted), "/run/x")
+    assert ("prezeroed" in files["environment"]) != encrypted
 
 
 def test_a_failed_daemon_reload_is_repeated(head):

@@ -35,6 +35,10 @@ def parse_domain(text: bytes) -> Domain:
         sources = [(each, is_sharable) for each in disk.iterfind("source")]
         sources += [(each, is_sharable) for each in disk.iterfind("mirror/source")]
         sources += [(each, True) for each in disk.iterfind(".//backingStore/source")]
+        # The external data file of a qcow2 image is opened as the image is.
+        sources += [
+            (each, mode) for image, mode in sources for each in image.iterfind("dataStore/source")
+        ]
         for source, beside in sources:
             if link := _LINK.fullmatch(posixpath.normpath(source.get("dev", ""))):
                 volume = link[1] or link[2]

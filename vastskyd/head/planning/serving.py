@@ -70,6 +70,7 @@ def service_goal(
         history=f"{spec.id}.{0 if spec.pool is None else spec.pool.device}",
         versions=_versions(spec, observed) if serving.share and serving.share.smb else (),
         objects=objects,
+        encrypted=bool(spec.crypt),
     )
     refusal = unlisted and f"serve.units in this head's vastskyd.toml does not list {unlisted}"
     digest = "" if objects is None else objects.digest()

@@ -26,6 +26,8 @@ DATABASE: Final = "postgres"
 UPGRADE_FILE: Final = "upgrade"
 # The margin covers the clocks' different rates.
 FENCE_WAIT_S = TRUST_S + 0.25
+# Fedora builds its previous version without systemd support, so the unit would never be ready.
+_UPGRADE_ONLY: Final = "pgsql/postgresql-*/bin"
 _MAJOR: Final = re.compile(r"[1-9][0-9]{1,2}")
 _ENVIRONMENT: Final = {"PATH": "/usr/bin:/bin", "LC_ALL": "C", "TZ": "UTC"}
 _OUTPUT_CHARACTERS_MAX: Final = 1000
@@ -159,6 +161,11 @@ class _Index:
         *replaced, major = self._majors()
         for each in replaced:  # an outdated index must never start
             (self._root / str(each)).rename(self._root / f"{each}.old")
+        if self._programs(major).match(_UPGRADE_ONLY):
+            raise ConfigError(
+                f"this head's PostgreSQL {major} can only upgrade the index; write the new major"
+                f" version to {self._volume / UPGRADE_FILE}, or install a complete server {major}"
+            )
         return [str(self._programs(major) / "postgres"), "-D", str(self._open(major))]
 
     def _majors(self) -> list[int]:

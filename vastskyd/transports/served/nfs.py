@@ -25,4 +25,6 @@ def _client(allowed: NfsNetwork) -> str:
     """With fsid=0, file handles do not depend on the head's device numbers."""
     access = "ro" if allowed.read_only else "rw"
     squash = "root_squash" if allowed.root_squash else "no_root_squash"
-    return f"{allowed.network}({access},{squash},sync,fsid=0,no_subtree_check,sec=sys)"
+    # For /0, nfs-utils shifts a 32-bit mask by 32 (init_netmask4 in support/export/client.c).
+    network = "0.0.0.0/0.0.0.0" if allowed.network == "0.0.0.0/0" else allowed.network
+    return f"{network}({access},{squash},sync,fsid=0,no_subtree_check,sec=sys)"

@@ -108,7 +108,8 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
     serving = volume.serving
     mount, is_share = serving.mount or Mount(), serving.share is not None
     # A share's volume is new. Zeroing its inode tables would only allocate space in a thin pool.
-    create = "nodiscard,assume_storage_prezeroed=1" if is_share else "nodiscard"
+    is_zeroed = is_share and not volume.encrypted
+    create = "nodiscard,assume_storage_prezeroed=1" if is_zeroed else "nodiscard"
     return {
         "NAME": volume.name,
         "DEVICE": volume.device,

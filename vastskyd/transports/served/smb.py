@@ -100,8 +100,9 @@ def _share_options(volume: ServedVolume, share: Share) -> dict[str, str]:
         "path": f"{MOUNT}/files",
         "read only": "no",
         # A reload disconnects users who are no longer listed. An empty list would allow everyone,
-        # and root has no password.
-        "valid users": " ".join(user.name for user in share.users) or "root",
+        # and root has no password. These are the SIDs of uids: Samba takes the name "none" for a
+        # group.
+        "valid users": " ".join(f"S-1-22-1-{user.uid}" for user in share.users) or "root",
         # An SMB client cannot detect that the server has lost its cache.
         "strict sync": "yes",
         "sync always": "yes",

@@ -14,6 +14,8 @@ readonly HOST_LINK=vsky${ID: -11}
 readonly DROP_IN=50-vastsky-$ID.conf
 # The ends of the veth pair. They see only each other, so all volumes can use the same addresses.
 readonly HOST_MAC=02:76:73:6b:79:01 SERVICE_MAC=02:76:73:6b:79:02
+# A volume's users choose its bytes, so they must not reach rarely used drivers and fsck programs.
+readonly SUPPORTED='^(ext[234]|xfs|btrfs)$'
 # shellcheck source=/dev/null
 . "$SETTINGS/environment"
 
@@ -43,10 +45,11 @@ mount_start() {
         [[ ! -L ${MOUNT%/*} && ! -L ${MOUNT%/*/*} ]] ||
             fail "the path ${MOUNT%/*} contains a symbolic link; replace it with a bind mount"
         prepare_file_system
+        [[ -z $SMB_GROUP || $TYPE != ext? ]] || reserve_blocks
         # smbd's sandbox needs the directory of the versions even while there are none.
         mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"}
         : >"$SETTINGS/mounted"
-        must "mount the file system" mount -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
+        must "mount the file system" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
     fi
     [[ -e $SETTINGS/mounted ]] || fail "another file system is mounted at $MOUNT"
     [[ -z $OWNER ]] || set_owner
@@ -54,6 +57,7 @@ mount_start() {
     bind_units
 }
 
+# Sets TYPE.
 prepare_file_system() {
     local status=0 output
     if ! output=$(probe); then
@@ -67,15 +71,18 @@ prepare_file_system() {
         # mke2fs writes the primary superblock last, so an interrupted run leaves no signature.
         must "create the file system" mkfs.ext4 -q -T default -m 0 -e remount-ro \
             -E "$CREATE_OPTIONS" "$DEVICE"
+        TYPE=ext4
         return
     fi
     ((status == 0)) || fail "cannot identify the file system; \`wipefs /dev/vastsky/$NAME\` lists" \
         "the volume's signatures"
-    [[ $output == *USAGE=filesystem* ]] ||
-        fail "the volume contains $(sed -n 's/^TYPE=//p' <<<"$output" | grep . ||
-            echo a partition table), which is not a file system"
+    TYPE='a partition table'
+    [[ ! $output =~ $'\n'TYPE=([[:graph:]]+) ]] || TYPE=${BASH_REMATCH[1]}
+    [[ $output == *USAGE=filesystem* ]] || fail "the volume contains $TYPE, which is not a file system"
+    [[ $TYPE =~ $SUPPORTED ]] || fail "the volume contains $TYPE, but heads mount only ext4, XFS and" \
+        "Btrfs; mount /dev/vastsky/$NAME yourself, and copy its files to a new volume"
     local check=(fsck -T "$DEVICE" -- -p)
-    [[ $output != *$'\n'TYPE=ext4* ]] || check=(e2fsck -p "$DEVICE")
+    [[ $TYPE != ext? ]] || check=(e2fsck -p "$DEVICE")
     output=$("${check[@]}" 2>&1) || status=$?
     # fsck(8): 1 and 2 mean that errors were corrected, and 4 that errors remain.
     ((!(status & 4))) || fail "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
@@ -84,20 +91,54 @@ prepare_file_system() {
 
 probe() { blkid --probe --output export "$DEVICE"; }
 
-# The owner's uid can differ from head to head. The top directory changes last, so that an
-# interrupted run is repeated.
+# If nfsdcld cannot write its records, NFS clients lose their locks in a failover.
+reserve_blocks() {
+    [[ ! $(tune2fs -l "$DEVICE") =~ "Reserved block count:"\ +0 ]] ||
+        tune2fs -r 256 "$DEVICE" || true
+}
+
+# Reserved blocks do not help if root has filled the share, if it lacks inodes, or on XFS and Btrfs.
+# Each mount therefore creates the spare files that fit, and then deletes one.
+free_spare_space() {
+    local path last=''
+    for path in "$MOUNT"/state/spare-{1..4}; do
+        if [[ ! -L $path ]] && { [[ -s $path ]] || fallocate --length 256KiB "$path"; }; then
+            last=$path
+        else
+            rm -f "$path"
+        fi
+    done
+    rm -f "$last"
+}
+
+# The owner's uid can differ from head to head. The top directory changes last. Until then, a link
+# of root's records the new ids, so that any head can complete an interrupted change.
 set_owner() {
-    local uid gid old_uid old_gid
+    local uid gid old link former=() links=("$MOUNT"/.vastsky-owner-*)
     uid=$(id -u "$OWNER" 2>/dev/null) || fail "this host has no user $OWNER"
     gid=$(id -g "$OWNER")
-    read -r old_uid old_gid < <(stat -c '%u %g' "$MOUNT")
-    [[ $old_uid:$old_gid != "$uid:$gid" ]] || return 0
-    if ((old_uid != 0)); then
-        change_owner "+$old_uid" "+$uid"
-        ((old_gid == 0)) || change_owner ":+$old_gid" ":+$gid"
+    old=$(stat -c %u:%g "$MOUNT")
+    [[ $old != "$uid:$gid" || ${#links[@]} != 0 ]] || return 0
+    for link in "${links[@]}"; do
+        [[ ! $(stat -c %u "$link")=$(readlink "$link") =~ ^0=([1-9][0-9]*:[0-9]+)$ ]] ||
+            former+=("${BASH_REMATCH[1]}")
+    done
+    if [[ $old != 0:* ]]; then
+        # A full volume must still be served.
+        ln -sfT "$uid:$gid" "$MOUNT/.vastsky-owner-$uid:$gid" || true
+        flush
+        for old in "$old" "${former[@]}"; do
+            change_owner "+${old%:*}" "+$uid"
+            [[ $old == *:0 ]] || change_owner ":+${old#*:}" ":+$gid"
+        done
+        flush
     fi
     must "change the owner of $MOUNT" chown "$uid:$gid" "$MOUNT"
+    flush
+    rm -f "$MOUNT"/.vastsky-owner-* || true
 }
+
+flush() { must "write to the volume" sync --file-system "$MOUNT"; }
 
 # change_owner OLD NEW. Unlike a list of paths, chown's own traversal cannot be led out of the
 # volume by a directory that is replaced with a symbolic link meanwhile.
@@ -117,6 +158,7 @@ prepare_share() {
     fi
     [[ -d $MOUNT/files ]] || must "create $MOUNT/files" mkdir -m 777 "$MOUNT/files"
     [[ -d $MOUNT/state ]] || must "create $MOUNT/state" mkdir -m 700 "$MOUNT/state"
+    free_spare_space || true
     # After a rollback, and in a clone, locks would refer to other data than their holders saw.
     if [[ ! -f $MOUNT/state/history || $(<"$MOUNT/state/history") != "$HISTORY" ]]; then
         rm -rf "$MOUNT/state/nfs"
@@ -176,7 +218,7 @@ unmount() {
 
 # SNAPSHOTS holds words of the form NAME=DEVICE.
 mount_versions() {
-    local path each options
+    local path each options type
     for path in "$VERSIONS"/*; do
         [[ " $SNAPSHOTS" == *" ${path##*/}="* ]] || unmount_version "$path"
     done
@@ -184,9 +226,11 @@ mount_versions() {
         path=$VERSIONS/${each%%=*}
         ! is_mounted "$path" || continue
         options=ro,norecovery,nosuid,nodev
-        [[ $(blkid --probe -o value -s TYPE "${each#*=}") != xfs ]] || options+=,nouuid
         # A snapshot can be older than the file system. That must not keep the others away.
-        mount -o "$options,X-mount.mkdir" "${each#*=}" "$path" || rmdir "$path"
+        type=$(blkid --probe -o value -s TYPE "${each#*=}") || true
+        [[ $type =~ $SUPPORTED ]] || continue
+        [[ $type != xfs ]] || options+=,nouuid
+        mount -t "$type" -o "$options,X-mount.mkdir" "${each#*=}" "$path" || rmdir "$path"
     done
 }
 
