@@ -168,7 +168,7 @@ api_bind_addr = "127.0.0.1:{port}"
 """)
 
     def admin(*words: str) -> str:
-        command = (program, "-c", config, *words)
+        command: Command = (program, "-c", config, *words)
         done = subprocess.run(
             command, cwd=directory, capture_output=True, text=True, check=True, timeout=LIMIT_S
         )

@@ -127,7 +127,7 @@ class SqliteDatabase:
                 " specify that with --index."
             )
         try:
-            if not (create or await self._thread.run(os.path.getsize, self._path)):
+            if not create and await self._thread.run(os.path.getsize, self._path) == 0:
                 raise CorruptError(_EMPTY)  # SQLite would delete the log
             await self._thread.run(self._connect)
             self._reader, self._writer = self._sessions
