@@ -107,7 +107,7 @@ def test_single_copy_refusal_gives_the_real_reason() -> None:
     assert "fewer copies" not in said
     said = refused(30 * MIB, 1, [space("host1", 20)])
     assert "it needs 32.0 MiB, and only 20.0 MiB are free" in said
-    assert "1 copy needs a disk with free space; none has any" in refused(8 * MIB, 1, [])
+    assert "1 copy needs a disk; none is available" in refused(8 * MIB, 1, [])
 
 
 def test_other_sector_sizes_are_excluded_and_mentioned() -> None:

@@ -146,7 +146,7 @@ def on_n(disk: str, drive: str = "", *, is_file: bool = False) -> Location:
 
 def test_two_partitions_of_one_drive_do_not_hold_two_copies() -> None:
     drives = single(on_n("a1", "a"), on_n("a2", "a"))
-    with pytest.raises(NoSpaceError, match="2 copies need free space on 2 drives; 1 has any"):
+    with pytest.raises(NoSpaceError, match="2 copies need 2 drives; 1 is available"):
         place_volume(8 * MIB, drives, ON_DISKS)
     drives = single(on_n("a1", "a"), on_n("a2", "a"), on_n("b"))
     (placed,) = place_volume(8 * MIB, drives, ON_DISKS)
@@ -166,7 +166,7 @@ def test_two_files_on_one_drive_are_a_last_resort() -> None:
 
 
 def test_refusal_suggests_the_disk_failure_domain() -> None:
-    with pytest.raises(NoSpaceError, match="2 storage nodes; 1 has any") as refused:
+    with pytest.raises(NoSpaceError, match="2 storage hosts; 1 is available") as refused:
         place_volume(8 * MIB, single(on_n("a"), on_n("b")), ON_HOSTS)
     assert "--failure-domain disk" in refused.value.hint
     with pytest.raises(NoSpaceError) as refused:

@@ -102,7 +102,7 @@ class MovingStorm(Storm):
         """The volume may have got a single copy meanwhile, or more than its class has disks for."""
         (shown,) = (await self.cluster.ask(requests.ShowJob(job=job))).jobs
         if shown.state is JobState.RUNNING:
-            reasons = ("single copy", "class has no space", "has failed 3 times")
+            reasons = ("single copy", "class lacks disks", "has failed 3 times")
             assert any(reason in shown.message for reason in reasons), shown
             await self.cluster.ask(requests.CancelJob(job=job))
 

@@ -141,7 +141,7 @@ def test_later_change_supersedes_the_running_one() -> None:
 def test_invalid_changes_are_refused_with_a_hint() -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.create(copies=2)
-        with pytest.raises(NoSpaceError, match="no space for 4 copies of volume v") as refused:
+        with pytest.raises(NoSpaceError, match="2 other storage hosts are needed") as refused:
             await cluster.ask(requests.SetCopies(volume="v", copies=4))
         assert "enrol a disk on another host" in refused.value.hint
         assert legs(cluster) == {2}

@@ -191,7 +191,7 @@ def test_repair_takes_another_class_and_rebalancing_returns(layout: Layout, caus
         await settled(cluster)
         assert "hdd" in classes_of(cluster)
         assert await is_reported_outside(cluster)
-        assert "its class has no space" in (await plan(cluster)).notes[0]
+        assert "its class lacks disks" in (await plan(cluster)).notes[0]
         await add_disk(cluster, "n3")
         await cluster.do(REBALANCE, 600)
         assert classes_of(cluster) == {"ssd"}

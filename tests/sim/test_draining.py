@@ -102,7 +102,7 @@ def test_lack_of_space_is_reported_until_it_is_resolved() -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 3, HEAD)
         job = await cluster.start_job(requests.RetireDisk(disk=DISK))
-        said = "no other disk has space for the legs of v"
+        said = "no other storage host is available for the legs of v"
         await cluster.until("it is said", 10, lambda: _says(cluster, f"cannot be emptied: {said}"))
         await asyncio.sleep(60)
         now = await shown(cluster, job)

@@ -145,7 +145,7 @@ def test_failing_disk_is_reported_and_used_until_there_is_a_spare() -> None:
         await asyncio.sleep(8)
         looks = cluster.spawn(Redundancy(cluster, 3).run())
         media_of(cluster, "s1").smart = FAILING
-        said = "no other disk has space for the legs of v, which continue to use it"
+        said = "no other storage host is available for the legs of v, which continue to use it"
         await cluster.until("it is said", FOUND_S, lambda: _says(cluster, said))
         before = cluster.checker.acknowledged
         await asyncio.sleep(60)

@@ -101,7 +101,7 @@ def test_refusals_name_the_missing_hosts() -> None:
     async def body(cluster: SimCluster) -> None:
         await create_parity(cluster, legs=3)
         said = await refusal(cluster, new(RAID6))
-        assert "3+2 legs need disks with free space on 5 storage nodes; 4 have any" in said
+        assert "3+2 legs need 5 storage hosts; 4 are available" in said
         assert "use --layout raid5" in said
         assert "ask for --legs 4" in await refusal(cluster, new(legs=6))
         assert "4+1 legs need 5 storage hosts, and 4 have" in await refusal(

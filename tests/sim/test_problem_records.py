@@ -62,7 +62,7 @@ def test_unrepairable_volume_is_listed_separately() -> None:
         await cluster.until("no room", 2 * REBUILD_DELAY_S, lambda: lists(cluster, "v"))
         found = {each.kind: each for each in await problems(cluster)}
         assert found["volume-degraded"].subject == cluster.state_of("v").id
-        assert "has space for a rebuild" in found["volume-degraded"].message
+        assert "is available for a rebuild" in found["volume-degraded"].message
         assert found["node-unreachable"].volumes == 0
         assert "`vastskyctl node remove s1`" in found["node-unreachable"].hint
 

@@ -32,7 +32,7 @@ def test_a_lost_leg_is_not_rebuilt_on_a_disk_with_other_sectors() -> None:
         assert (await cluster.volume("v")).sector_bytes == 512
         assert await are_on(cluster, "s1", "s2")
         cluster.world.power_cut("s1")
-        said = "has space for a rebuild (it needs sectors of 512 bytes"
+        said = "no other storage host with sectors of 512 bytes is available for a rebuild"
         await cluster.until("the reason is told", 200, lambda: _says(cluster, said))
         await asyncio.sleep(60)
         assert not await legs_on(cluster, "s3")
@@ -61,7 +61,7 @@ def test_on_4kn_disks_a_volume_is_made_and_rebuilt_among_these() -> None:
         assert (explained.fits, explained.largest_bytes) == (False, 0)
         assert "all disks of a volume have the same sector size" in explained.reason
         job = await cluster.start_job(requests.RetireDisk(disk="s3:/dev/disk/by-id/s3-0"))
-        said = "no other disk has space for the legs of v (it needs sectors of 4096 bytes"
+        said = "no other storage host with sectors of 4096 bytes is available for the legs of v"
         await cluster.until("the reason is told", 30, lambda: _says(cluster, said))
         await cluster.ask(requests.CancelJob(job=job.id))
         cluster.power_on("s2")

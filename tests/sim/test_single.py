@@ -144,7 +144,7 @@ def test_missing_spare_is_reported() -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, copies=3)
         await _dies(cluster)
-        said = "no other disk has space for a rebuild"
+        said = "no other drive is available for a rebuild"
         await cluster.until("it is said", 60, lambda: _says(cluster, said))
         cluster.world.hosts[ME].insert(FakeMedia("n1-new", DISK_BYTES))
         await asyncio.sleep(10)
@@ -220,7 +220,7 @@ def test_two_copies_may_share_a_drive_as_files_but_not_as_partitions() -> None:
         await asyncio.sleep(20)
         for path in ("/dev/disk/by-id/n1-a1", "/dev/disk/by-id/n1-a2"):
             await cluster.do(requests.EnrolDisk(node=NodeId(ME), path=path))
-        with pytest.raises(NoSpaceError, match="2 copies need free space on 2 drives; 1 has any"):
+        with pytest.raises(NoSpaceError, match="2 copies need 2 drives; 1 is available"):
             await cluster.create()
         for path in ("/srv/1.img", "/srv/2.img"):
             await cluster.do(requests.EnrolDisk(node=NodeId(ME), path=path))

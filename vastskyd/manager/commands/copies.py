@@ -18,6 +18,7 @@ from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.conversion_space import conversion_shortage
 from vastskyd.manager.state.geometry import check_options, full_copies, legs_for
+from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.sector_sizes import sector_size_note
 from vastskyd.manager.state.shortage import class_note
@@ -99,7 +100,7 @@ def _change(
     has_parity = uses_parity(changed)
     if has_parity and (shortage := conversion_shortage(context, changed)):
         message = f"cannot convert volume {volume.name} to {described(changed)}: {shortage}"
-        message += class_note(volume.disk_class)
+        message += sector_size_note(context, volume) + class_note(volume.disk_class)
         raise with_absences(context, NoSpaceError(message, hint=_space_hint(context)))
     _place(context, changed, more_copies=copies > volume.copies and not has_parity)
     return start_change(context, volume, context.records.volumes[volume.id])
@@ -239,6 +240,10 @@ def _space_hint(context: PlanningContext) -> str:
 
 def _no_space(context: PlanningContext, volume: Volume, segment: Segment) -> NoSpaceError:
     policy = placement_policy(context, volume.copies, volume.layout)
+    kept = segment.legs if segment.layout is None else ()
+    if shortage := host_shortage(context, volume, volume.copies - len(kept), kept):
+        message = f"volume {volume.name} cannot have {policy.described}: {shortage}"
+        return NoSpaceError(message, hint=_space_hint(context))
     need = format_size(policy.leg_bytes(segment.length_bytes))
     where = "host" if context.failure_domain is FailureDomain.HOST else "drive"
     alike = sector_size_note(context, volume) + class_note(volume.disk_class)

@@ -11,6 +11,8 @@ from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.disk_classes import check_class, is_outside_class
+from vastskyd.manager.state.host_shortage import host_shortage
+from vastskyd.manager.state.new_segments import suitable
 from vastskyd.model.api.requests import (
     CreateVolume,
     Rebalance,
@@ -55,6 +57,15 @@ def set_volume_class(context: PlanningContext, request: SetVolumeClass) -> Job:
     return context.start_job(JobKind.RELOCATE, volume.id, volume.name, total_bytes=total_bytes)
 
 
+def _too_few_racks(context: PlanningContext, volume: Volume) -> str:
+    racks = {space.location.rack for space in suitable(context, volume, context.free_spaces())}
+    for segment in volume.segments:
+        used = {each.rack for each in context.locations(leg.extent for leg in segment.legs)}
+        if "" not in racks | used and len(racks) < len(used):
+            return f"its legs are in {len(used)} racks, and the class is only in {len(racks)}"
+    return ""
+
+
 def _checked_move_bytes(context: PlanningContext, volume: Volume) -> int:
     """Returns how much has to be copied to bring the volume into its class, if that is possible."""
     if not LAYOUTS[volume.layout].redundant:
@@ -65,8 +76,10 @@ def _checked_move_bytes(context: PlanningContext, volume: Volume) -> int:
     planner = MovePlanner(context, ESTIMATE_STEPS)
     total_bytes = sum(move.segment.length_bytes for move in planner.class_moves(volume))
     if NO_SPACE in planner.sweep.left_out:
+        why = host_shortage(context, volume, volume.copies) or _too_few_racks(context, volume)
+        why = why or NO_SPACE
         error = NoSpaceError(
-            f"cannot move volume {volume.name} to class {volume.disk_class}: {NO_SPACE}",
+            f"cannot move volume {volume.name} to class {volume.disk_class}: {why}",
             hint=f"enrol more disks of class {volume.disk_class}; `vastskyctl disk list` shows the"
             " classes and the free space",
         )

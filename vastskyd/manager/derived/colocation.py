@@ -5,6 +5,7 @@ from enum import StrEnum
 
 from vastskyd.manager.rules.migration import is_attached, place_farther_apart, shares_hardware
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.placement import FreeSpace, separation
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import SERVING, FailureDomain, Role, Volume
@@ -57,8 +58,8 @@ def _shared_hosts(
     outlooks = [(volume, _outlook(context, volume, spaces)) for volume in together]
     return [
         f"the legs of {_names(volumes)} share hosts{outlook}"
-        for outlook in Outlook
-        if (volumes := [volume for volume, its in outlooks if its is outlook])
+        for outlook in dict.fromkeys((*Outlook, *(its for _, its in outlooks)))
+        if (volumes := [volume for volume, its in outlooks if its == outlook])
     ]
 
 
@@ -68,9 +69,10 @@ class Outlook(StrEnum):
     STUCK = ", and no other host has space for them: enrol disks there"
 
 
-def _outlook(context: PlanningContext, volume: Volume, spaces: Sequence[FreeSpace]) -> Outlook:
+def _outlook(context: PlanningContext, volume: Volume, spaces: Sequence[FreeSpace]) -> str:
     if not is_attached(volume) or volume.user_attachment() is None:
         return Outlook.IDLE
+    shortage = ""
     for segment in volume.active_segments():
         if len(segment.legs) > volume.copies_of(segment) or (segment.parity and segment.change):
             return Outlook.MOVING
@@ -78,7 +80,8 @@ def _outlook(context: PlanningContext, volume: Volume, spaces: Sequence[FreeSpac
             continue
         if place_farther_apart(context, volume, segment, spaces) is not None:
             return Outlook.MOVING
-    return Outlook.STUCK
+        shortage = shortage or host_shortage(context, volume, 1, segment.legs, FailureDomain.HOST)
+    return f", and {shortage}" if shortage else Outlook.STUCK
 
 
 def _shared_drives(context: PlanningContext, copied: list[Volume]) -> list[str]:

@@ -11,6 +11,7 @@ from vastskyd.manager.state import sector_sizes
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.clones import has_clones, is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.host_shortage import replacement_shortage
 from vastskyd.manager.state.leg_status import (
     leg_statuses,
     reachable,
@@ -179,14 +180,22 @@ def _segment_health(
     if filling:
         return Health.REBUILDING, f"{where}: rebuilding on {_names(context, filling)}"
     lost = lacks_rebuild_space(context, volume, segment)
-    other = "disk of another node" if context.failure_domain is FailureDomain.HOST else "other disk"
-    alike = sector_sizes.sector_size_note(context, volume) if lost else ""
-    spare = f"; no {other} has space for a rebuild{alike}" if lost else ""
+    spare = f"; {_rebuild_obstacle(context, volume, segment)}" if lost else ""
     return (
         Health.DEGRADED,
         f"{where}: {len(good)} of {len(of_segment)} legs;"
         f" without {_names(context, missing)}{spare}",
     )
+
+
+def _rebuild_obstacle(context: PlanningContext, volume: Volume, segment: Segment) -> str:
+    lost = [leg for leg in segment.legs if is_lost(context, volume, segment, leg)]
+    lost = lost or [leg for leg in segment.legs if not reachable(context, leg.extent)]
+    kept = (leg for leg in segment.legs if leg not in lost)
+    if shortage := replacement_shortage(context, volume, kept):
+        return f"{shortage} for a rebuild"
+    other = "disk of another node" if context.failure_domain is FailureDomain.HOST else "other disk"
+    return f"no {other} has space for a rebuild{sector_sizes.sector_size_note(context, volume)}"
 
 
 def _complete_health(

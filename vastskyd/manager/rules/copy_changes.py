@@ -18,6 +18,7 @@ from vastskyd.manager.state.context import (
     segment_name,
 )
 from vastskyd.manager.state.geometry import with_own_layout
+from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.leg_status import (
     head_drops_legs,
     leg_statuses,
@@ -26,7 +27,7 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.placement import PlacedExtent, describe_legs
-from vastskyd.manager.state.sector_sizes import class_choices, place_matching_leg
+from vastskyd.manager.state.sector_sizes import class_choices, place_matching_leg, sector_size_note
 from vastskyd.manager.state.shortage import class_note
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
@@ -144,6 +145,11 @@ def wait_for_space(context: PlanningContext, volume: Volume) -> str:
             missing = volume.copies - len(segment.legs)
         else:
             continue
+        kept = segment.legs if missing < volume.copies else ()
+        absent = absent_nodes(context)
+        cause = f", while {describe_absences(context, absent)}" if absent else ""
+        if shortage := host_shortage(context, volume, missing, kept):
+            return f"waits because {shortage}{cause}"
         policy = placement_policy(context, volume.copies, volume.layout)
         need = format_size(policy.leg_bytes(segment.length_bytes))
         apart = "host" if context.failure_domain is FailureDomain.HOST else "drive"
@@ -152,10 +158,8 @@ def wait_for_space(context: PlanningContext, volume: Volume) -> str:
         if policy.parity_legs:
             journal = format_size(policy.journal_bytes(segment.length_bytes))
             wait += f", and for {journal} more on {policy.journal_copies} {apart}s for a journal"
-        wait += class_note(volume.disk_class)
-        if absent := absent_nodes(context):
-            return f"{wait}, while {describe_absences(context, absent)}"
-        return f"{wait}; delete volumes or enrol disks"
+        wait += sector_size_note(context, volume) + class_note(volume.disk_class)
+        return wait + (cause or "; delete volumes or enrol disks")
     return ""
 
 

@@ -16,6 +16,7 @@ from vastskyd.manager.rules.layout_changes import begin_moves, new_legs_fit
 from vastskyd.manager.rules.redundancy import disks_of, remove_leg, start_rebuild
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.host_shortage import replacement_shortage
 from vastskyd.manager.state.leg_status import (
     is_readable,
     leg_statuses,
@@ -136,6 +137,18 @@ def legs_on(context: PlanningContext, disk: Disk) -> list[tuple[Volume, Segment,
     return list(context.records.legs_on(disk.id))
 
 
+def host_shortages(
+    context: PlanningContext, legs: Iterable[tuple[Volume, Segment, Leg]]
+) -> dict[str, set[str]]:
+    """Returns the names of the volumes whose legs could not even move to empty disks, by reason."""
+    found: dict[str, set[str]] = {}
+    for volume, segment, leg in legs:
+        kept = (each for each in segment.legs if each.extent != leg.extent)
+        if shortage := replacement_shortage(context, volume, kept):
+            found.setdefault(shortage, set()).add(volume.name)
+    return found
+
+
 def outlook(context: PlanningContext, disk: Disk) -> str:
     """Describes what happens to the legs on a disk that is failing or being retired."""
     legs = legs_on(context, disk)
@@ -145,11 +158,15 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
     copied = [(v, s, leg) for v, s, leg in legs if LAYOUTS[v.layout_of(s)].redundant]
     stuck = volumes_without_space(context, disk)
     idle = [v for v, _, _ in copied if v not in stuck and not is_attached(v)]
-    messages = []
-    if stuck:
-        sectors = "".join(sorted({sector_size_note(context, volume) for volume in stuck}))
+    shortages = host_shortages(context, (each for each in legs if each[0] in stuck))
+    messages = [
+        f"{shortage} for the legs of {', '.join(sorted(names))}, which continue to use it"
+        for shortage, names in shortages.items()
+    ]
+    if full := [v for v in stuck if not any(v.name in names for names in shortages.values())]:
+        sectors = "".join(sorted({sector_size_note(context, volume) for volume in full}))
         messages.append(
-            f"no other disk has space for the legs of {_names(stuck)}{sectors}, which continue to "
+            f"no other disk has space for the legs of {_names(full)}{sectors}, which continue to "
             "use it"
         )
     if idle:

@@ -26,7 +26,7 @@ from vastskyd.model.ids import DiskId, ExtentId, NodeId
 
 GAP = 0.10
 """Disks whose fill levels differ by at most this much count as balanced."""
-NO_SPACE = "its class has no space for a leg, unless its legs share more hosts or racks"
+NO_SPACE = "its class lacks disks with space and the same sector size on enough hosts and racks"
 
 ESTIMATE_STEPS = 8000
 """The limit for a request, which blocks the manager while it is answered."""

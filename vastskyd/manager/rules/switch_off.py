@@ -8,7 +8,7 @@ import msgspec
 from vastskyd.manager.rules.hand_over_checks import hand_over_obstacle
 from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.managers import managers_of
-from vastskyd.manager.rules.migration import volumes_without_space
+from vastskyd.manager.rules.migration import host_shortages, volumes_without_space
 from vastskyd.manager.rules.redundancy import rebuild_bytes
 from vastskyd.manager.rules.transport_changes import is_switching
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
@@ -112,7 +112,8 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
         return
     yield from _missing_copies(context, node, plan)
     cluster = context.records.the_cluster()
-    if cluster.new_managers and node.id in (*managers_of(cluster), *cluster.new_managers):
+    involved = (*managers_of(cluster), *cluster.new_managers, *cluster.abandoned_managers)
+    if cluster.new_managers and node.id in involved:
         yield "waiting for the change of managers to end"
     elif missing := _missing_managers(context, node):
         yield (
@@ -153,9 +154,13 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
             f"no other host can take the legs of {_names(wide)}, since all hosts with disks are"
             " needed; enrol disks on another host, or reduce the number of copies or legs"
         )
-    if stuck and (absent := [each for each in absent_nodes(context) if each != node.id]):
-        cause = describe_absences(context, absent)
-        yield f"no other host has space for {_names(stuck)} while {cause}"
+    absent = [each for each in absent_nodes(context) if each != node.id] if stuck else []
+    cause = f" while {describe_absences(context, absent)}" if absent else ""
+    for shortage, names in host_shortages(context, [e for e in legs if e[0].name in stuck]).items():
+        stuck -= names
+        yield f"{shortage} for {_names(names)}{cause}"
+    if stuck and cause:
+        yield f"no other host has space for {_names(stuck)}{cause}"
     elif stuck:
         yield f"no other host has space for {_names(stuck)}; enrol disks or delete volumes"
     if moving:

@@ -26,7 +26,7 @@ from vastskyd.manager.state.placement import (
     find_places,
 )
 from vastskyd.manager.state.pools import STEP_MIN_BYTES, thin_data_bytes, thin_space, with_metadata
-from vastskyd.manager.state.sector_sizes import can_hold, sector_bytes
+from vastskyd.manager.state.sector_sizes import can_hold, sector_bytes, sector_size_note
 from vastskyd.manager.state.shortage import fewer_legs_hint
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import Parity, next_journal
@@ -144,7 +144,11 @@ def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Plac
     policy = placement_policy(
         context, volume.copies, volume.layout, volume.disk_class, volume.home, volume.key_id
     )
-    return _place(context, size_bytes, policy, lambda spaces: suitable(context, volume, spaces))
+    try:
+        return _place(context, size_bytes, policy, partial(suitable, context, volume))
+    except NoSpaceError as error:
+        message = error.message + sector_size_note(context, volume)
+        raise NoSpaceError(message, hint=error.hint) from error
 
 
 def place_more(

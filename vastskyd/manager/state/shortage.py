@@ -127,6 +127,12 @@ def _too_few(
         and sum(space.largest_bytes > 0 for space in spaces) >= policy.copies
     ):
         hint += "; `vastskyctl cluster set --failure-domain disk` lets one host hold several"
+    if len(by_domain) < policy.copies > 1:
+        what = "storage hosts" if policy.failure_domain is FailureDomain.HOST else "drives"
+        needs = f"{policy.described} need {policy.copies} {what}"
+        have = f"{len(by_domain)} {'is' if len(by_domain) == 1 else 'are'} available"
+    elif not by_domain:
+        needs, have = "1 copy needs a disk", "none is available"
     full = _full(by_domain) if policy.failure_domain is FailureDomain.HOST else ""
     return NoSpaceError(f"{needs}; {have}" + (f": {full}" if full else ""), hint=hint)
 

@@ -1,0 +1,53 @@
+"""Messages blame free space only if more of it would help."""
+
+from functools import partial
+
+import pytest
+
+from tests.sim.cluster import RACKED, RACKS, SimCluster
+from tests.sim.moves import add_disk
+from tests.sim.shapes import simulate
+from tests.sim.test_disk_classes import TO_HDD, create
+from tests.sim.test_rebalance import hosts
+from tests.sim.test_sector_sizes import _says
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.errors import NoSpaceError
+
+
+@pytest.mark.parametrize("is_attached", [True, False])
+def test_raid5_without_a_spare_host(is_attached: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(create("v", 16, "", layout=Layout.RAID5))
+        if is_attached:
+            await cluster.attach(head="n1")
+        cluster.world.power_cut("n3")
+        reason = "no other storage host is available for a rebuild"
+        await cluster.until(reason, 200, lambda: _says(cluster, reason))
+
+    simulate(body, partial(hosts, 3))
+
+
+def test_full_spare_host_is_a_lack_of_space() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(create("v", 128, ""))
+        await cluster.attach(head="h1")
+        cluster.world.power_cut("s3")
+        reason = "no disk of another node has space for a rebuild"
+        await cluster.until(reason, 200, lambda: _says(cluster, reason))
+
+    simulate(body, lambda: SimCluster(0))
+
+
+def test_class_on_too_few_hosts_or_racks() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(create("v", 16))
+        await add_disk(cluster, "a1", rotational=True)
+        with pytest.raises(NoSpaceError, match=r"need 2 storage hosts; 1 is available.*class hdd"):
+            await cluster.ask(create("w", 16, "hdd"))
+        with pytest.raises(NoSpaceError, match="2 storage hosts with disk class hdd are needed"):
+            await cluster.ask(TO_HDD)
+        await add_disk(cluster, "a2", rotational=True)
+        with pytest.raises(NoSpaceError, match="in 2 racks, and the class is only in 1"):
+            await cluster.ask(TO_HDD)
+
+    simulate(body, lambda: SimCluster(0, RACKED, racks=RACKS))
