@@ -27,7 +27,7 @@ PAUSE_S = 0.2
 RECONNECT_S = 60.0  # long enough for the manager or vastskyd to restart
 _CANCELLABLE = (
     JobKind.TARGET, JobKind.BACKUP, JobKind.RESTORE, JobKind.VERIFY, JobKind.PRUNE, JobKind.DRAIN,
-    JobKind.REBALANCE, JobKind.RELOCATE,
+    JobKind.REBALANCE, JobKind.RELOCATE, JobKind.MANAGE,
 )  # fmt: skip
 
 

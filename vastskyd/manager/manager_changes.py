@@ -105,7 +105,8 @@ class ManagerChanges:
         if self._node in uninformed or (adds and uninformed):
             # A host that does not know the new managers would reject all of them.
             message = f"waiting for {', '.join(uninformed)} to accept the list of managers"
-            await self._report(message, "see `journalctl -u vastskyd` there")
+            if self._clock.monotonic_s() > self._overdue_s:
+                await self._report(message, "see `journalctl -u vastskyd` there")
             return
         if not self._supervisor.shares_records:
             if len(wanted) > 1:
