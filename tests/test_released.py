@@ -431,6 +431,8 @@ def test_the_release_reads_todays_desired_state(version: str) -> None:
 @cache
 def capture(level: int) -> cluster.Capture:
     with pytest.MonkeyPatch.context() as patch:
+        if level < 3:
+            patch.setattr("vastskyd.simulator.cluster.SEALING_KEY", "")
         if level < 2:
             patch.setattr("vastskyd.manager.state.pools.supports_unzeroed", lambda *_: False)
         return cluster.capture(level)

@@ -55,6 +55,7 @@ def test_a_write_waits_no_longer_than_ten_seconds(seed: int) -> None:
 
 def test_refusal_because_of_an_unreachable_host_is_not_mistaken_for_a_lost_answer() -> None:
     async def body(cluster: SimCluster) -> None:
+        await cluster.ask(requests.SetStorageTrust(trusted=True))
         await cluster.create()
         dead = next(name for name in ("m1", "m2") if name != leader(cluster))
         cluster.world.power_cut(dead)
@@ -70,6 +71,7 @@ def test_refusal_because_of_an_unreachable_host_is_not_mistaken_for_a_lost_answe
 
 def test_request_during_a_leader_failure_runs_once() -> None:
     async def body(cluster: SimCluster) -> None:
+        await cluster.ask(requests.SetStorageTrust(trusted=True))
         for number in range(6):
             name = f"v{number}"
             lost = leader(cluster)

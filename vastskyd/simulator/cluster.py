@@ -23,6 +23,8 @@ from vastskyd.simulator.world import DaemonPorts, World
 CLUSTER = ClusterId("c" * 16)
 PORT = 8884
 
+SEALING_KEY = "5e" * 32
+
 # Host name → roles and number of disks.
 Shape = dict[str, tuple[tuple[Role, ...], int]]
 
@@ -92,7 +94,7 @@ class DaemonCluster:
         transaction = Transaction(load(store.load()))
         manager = NodeId(self.manager)
         cluster = Cluster(
-            id=CLUSTER, name=self.name, manager=manager, created_s=EPOCH_S, sealing_key="5e" * 32
+            id=CLUSTER, name=self.name, manager=manager, created_s=EPOCH_S, sealing_key=SEALING_KEY
         )
         if len(self.managers) > 1:
             cluster = msgspec.structs.replace(cluster, managers=tuple(map(NodeId, self.managers)))
