@@ -141,12 +141,14 @@ def _rounded(status: PoolStatus) -> PoolStatus:
 
 
 def _rounded_up(used_bytes: int, size_bytes: int) -> int:
-    """Rounds the usage up to a whole fraction of the size.
+    """Rounds the usage up to a whole fraction of the size, and more finely if little is free: a
+    pool that seemed full would be extended although nothing is written.
 
-    >>> _rounded_up(1000, 128 * 1024), _rounded_up(0, 0)
-    (1024, 0)
+    >>> _rounded_up(1000, 128 * 1024), _rounded_up(0, 0), _rounded_up(127_900, 128_000)
+    (1024, 0, 127904)
     """
-    part_bytes = max(1, min(size_bytes // _POOL_PARTS, GIB))
+    free_part_bytes = (1 << (size_bytes - used_bytes).bit_length()) // 8
+    part_bytes = max(1, min(size_bytes // _POOL_PARTS, GIB, free_part_bytes))
     return min(size_bytes, -(-used_bytes // part_bytes) * part_bytes)
 
 

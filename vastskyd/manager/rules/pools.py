@@ -12,6 +12,7 @@ from vastskyd.manager.state.new_segments import new_segments
 from vastskyd.manager.state.placement import describe_legs
 from vastskyd.manager.state.pool_growth import (
     Extension,
+    affordable_space,
     find_extension,
     first_extension,
     restarting_hosts,
@@ -146,7 +147,8 @@ def _extend(context: PlanningContext, volume: Volume, report: PoolReport) -> Non
     if missing is None or context.has_started_enough(volume.id):
         return
     context.started.add(f"pool of {volume.id}")
-    extension = find_extension(context, volume, report, missing)
+    missing = affordable_space(context, volume, report, missing)
+    extension = None if missing is None else find_extension(context, volume, report, missing)
     if extension is None:
         return
     space = extension.space

@@ -39,6 +39,8 @@ from vastskyd.manager.state.shortage import class_note
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
     PoolCondition,
+    StepKind,
+    freeze_reserve_bytes,
     is_out_of_metadata,
     snapshot_obstacle,
     tree_bytes,
@@ -47,10 +49,12 @@ from vastskyd.model.cluster.records import DiskState, Layout, Leg, Volume
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import PoolReport
-from vastskyd.model.units import MIB, align_down, format_size
+from vastskyd.model.units import MIB, align_down, align_up, format_size
 
 # Smaller extensions would use up the volume's segments.
 _DATA_MIN_BYTES = 8 * MIB
+# A pool never shrinks, so it takes a reserve in advance only if that would fit this many times.
+_RESERVE_FACTOR = 4
 
 
 class Extension(msgspec.Struct, frozen=True):
@@ -103,7 +107,13 @@ def first_extension(context: PlanningContext, volume: Volume) -> Extension:
             f" {format_size(METADATA_MAX_BYTES)}"
         )
     spaces = suitable(context, volume, context.free_spaces())
-    if found := _find(context, volume, sizes, spaces, usable_copies(context, volume)):
+    copies, ample = (
+        usable_copies(context, volume),
+        PoolSpace(0, _RESERVE_FACTOR * sizes[0].data_bytes),
+    )
+    if sizes[1:] and not _find(context, volume, [ample], spaces, copies):
+        del sizes[0]
+    if found := _find(context, volume, sizes, spaces, copies):
         # A restart of a daemon or of the manager is no reason to start with fewer copies.
         restarting = restarting_hosts(context, volume)
         if restarting and not found.is_complete(volume):
@@ -126,6 +136,35 @@ def first_extension(context: PlanningContext, volume: Volume) -> Extension:
         f"not enough free space: {needs} on {where}{class_note(volume.disk_class)}", hint=hint
     )
     raise with_absences(context, error)
+
+
+def affordable_space(
+    context: PlanningContext, volume: Volume, report: PoolReport, missing: PoolSpace
+) -> PoolSpace | None:
+    """Returns what the pool takes of its missing space. On nearly full disks that is only what its
+    writes need, and what lets a waiting snapshot proceed."""
+    needed = missing_space(volume, report, reserve=False)
+    if needed == missing or _fits(context, volume, report, _RESERVE_FACTOR * missing.data_bytes):
+        return missing
+    steps = volume.pool.steps if volume.pool and volume.user_attachment() else ()
+    is_waiting = any(step.kind is StepKind.SNAPSHOT for step in steps)
+    short_bytes = _snapshot_shortfall_bytes(volume, report) if is_waiting and not needed else 0
+    if short_bytes and _fits(context, volume, report, short_bytes):
+        return PoolSpace(0, short_bytes)
+    return needed
+
+
+def _snapshot_shortfall_bytes(volume: Volume, report: PoolReport) -> int:
+    """Returns the data space that a snapshot lacks. The reserve grows with the extension."""
+    short_bytes = freeze_reserve_bytes(report.size_bytes) - (report.size_bytes - report.used_bytes)
+    if short_bytes <= 0 or not snapshot_obstacle(report, volume.size_bytes):
+        return 0
+    return align_up(max(_DATA_MIN_BYTES, short_bytes + 2 * freeze_reserve_bytes(short_bytes)))
+
+
+def _fits(context: PlanningContext, volume: Volume, report: PoolReport, data_bytes: int) -> bool:
+    found = find_extension(context, volume, report, PoolSpace(0, data_bytes))
+    return found is not None and found.space.data_bytes == data_bytes
 
 
 def find_extension(
@@ -216,8 +255,15 @@ def growth_error(
 ) -> NoSpaceError | None:
     """Returns why the volume's pool cannot grow although it should, or None."""
     missing = None if volume.growing else missing_space(volume, report)
-    if missing is None or find_extension(context, volume, report, missing) is not None:
+    if missing is None:
         return None
+    needed = missing_space(volume, report, reserve=False)
+    if find_extension(context, volume, report, needed or missing) is not None:
+        short_bytes = 0 if needed else _snapshot_shortfall_bytes(volume, report)
+        if not short_bytes or _fits(context, volume, report, short_bytes):
+            return None
+        message = f"the disks lack the {format_size(short_bytes)} that its next snapshot needs"
+        return with_absences(context, NoSpaceError(message, hint="enrol disks or delete volumes"))
     sizes = [*_sizes(volume, report, missing)]
     delete = "delete snapshots, or " if volume.pool and volume.pool.snapshots else ""
     trim = f"{delete}discard unused blocks with `fstrim`"

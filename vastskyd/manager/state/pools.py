@@ -150,24 +150,26 @@ def metadata_left_bytes(segments: tuple[Segment, ...]) -> int:
     return max(0, align_down(METADATA_MAX_BYTES) - allocated(segments).metadata_bytes)
 
 
-def missing_space(volume: Volume, report: PoolReport) -> PoolSpace | None:
+def missing_space(volume: Volume, report: PoolReport, *, reserve: bool = True) -> PoolSpace | None:
     """Returns how much more the volume's pool should get now, not counting the metadata that goes
-    with new data space. None if it has enough, or if its head has yet to use the last extension."""
+    with new data space. None if it has enough, or if its head has yet to use the last extension.
+    `reserve` includes the free space that later snapshots need."""
     have = allocated(volume.segments)
     if report.size_bytes < have.data_bytes or report.map_size_bytes < min(
         have.metadata_bytes, METADATA_MAX_BYTES
     ):
         return None
-    missing = PoolSpace(_missing_metadata(volume, report), _missing_data(volume, report))
+    data_bytes = _missing_data(volume, report, freeze_reserve_bytes(report.size_bytes) * reserve)
+    missing = PoolSpace(_missing_metadata(volume, report), data_bytes)
     return missing if missing.total_bytes else None
 
 
-def _missing_data(volume: Volume, report: PoolReport) -> int:
+def _missing_data(volume: Volume, report: PoolReport, reserve_bytes: int) -> int:
     """Keeps enough space free for the pool's size, for the measured writes and for a snapshot."""
     own_bytes = allocated(pool_segments(volume.segments)).data_bytes
     base_bytes = max(own_bytes, min(volume.size_bytes, _CATCH_UP_FACTOR * own_bytes))
     most_bytes = max(_STEP_MAX_BYTES, base_bytes // _STEPS_TO_DOUBLE_MAX)
-    lead_bytes, reserve_bytes = _lead_bytes(volume, report), freeze_reserve_bytes(report.size_bytes)
+    lead_bytes = _lead_bytes(volume, report)
     wanted_bytes = max(base_bytes // _THRESHOLD_SHARE, lead_bytes, 2 * reserve_bytes)
     if report.size_bytes - report.used_bytes >= min(wanted_bytes, 2 * most_bytes):
         return 0
