@@ -146,15 +146,19 @@ const scheduleFields = (values, zone) => [
 export const verify = (volume, target) => openListDialog({
     title: format(_("Verify the backups of volume $0"), volume.name),
     button: _("Verify"),
-    values: { repair: false },
+    values: { repair: false, compare: false },
     intro: () => h("p", null, format(_("Reads all backups of the volume from $0, and checks them for damage."), target)),
-    fields: () => [{
-        name: "repair", label: _("Remove damaged data"), kind: "checkbox",
-        help: _("The next backup stores it again, if the volume still has it."),
-    }],
-    request: ({ repair }) =>
-        ({ object: ROOT, member: "VerifyBackups", signature: "s", values: [volume.id], options: api.compact({ target, repair }) }),
-    command: ({ repair }) => ["backup", "verify", volume.name, "--from", target, ...(repair ? ["--repair"] : [])],
+    fields: ({ repair, compare }) => [
+        !compare && {
+            name: "repair", label: _("Remove damaged data"), kind: "checkbox",
+            help: _("The next backup stores it again, if the volume still has it."),
+        },
+        volume.backups && !repair && { name: "compare", label: _("Compare the latest backup with its snapshot"), kind: "checkbox" },
+    ],
+    request: ({ repair, compare }) =>
+        ({ object: ROOT, member: "VerifyBackups", signature: "s", values: [volume.id], options: api.compact({ target, repair, compare }) }),
+    command: ({ repair, compare }) =>
+        ["backup", "verify", volume.name, "--from", target, ...(repair ? ["--repair"] : []), ...(compare ? ["--compare"] : [])],
     success: () => format(_("Verified the backups of volume $0"), volume.name),
 });
 

@@ -120,7 +120,7 @@ export function viewOne({ target, jobs }, { volume = "" }) {
             properties(
                 [_("Location"), target.url],
                 [_("Added"), timestamp(target.created)],
-                [_("Added on host"), hostLink(target.head)]),
+                [_("Added on host"), target.head && hostLink(target.head)]),
             volume && h("p", { class: "note" },
                 _("Showing the backups of one volume."), " ", link(["backups", target.name], {}, _("Show all")))),
         jobsCard(jobs),

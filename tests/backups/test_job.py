@@ -1,6 +1,7 @@
 """The program of a backup job's unit with real restic, on files in place of devices."""
 
 import random
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -79,6 +80,41 @@ def test_backup_retention_verification_and_restore(volume: Volume) -> None:
     assert run(volume, Operation.DELETE, selector="data@t2").backups[0].label == "t2"
     assert run(volume, Operation.FIND, selector="data").error_code == "NotFound"
     assert run(volume, Operation.VERIFY, selector="other").error_code == "NotFound"
+
+
+def test_comparison_finds_data_that_changed_without_a_write(volume: Volume) -> None:
+    back_up(volume, 1, b"corrupt")
+    back_up(volume, 2, b"correct", base=1)
+    compare = {"selector": "data", "volume": described(volume), "compare": True}
+    status = run(volume, Operation.VERIFY, device=2, **compare)
+    assert (status.error_code, status.compared) == ("Damaged", "data@t2")
+    assert status.message.endswith("first at byte 4")
+    back_up(volume, 3, b"correct")
+    status = run(volume, Operation.VERIFY, device=3, **compare)
+    assert (status.error_code, status.compared) == ("", "data@t3")
+    (volume.directory / f"{volume.id}@3").write_bytes(
+        b"correct".ljust(SIZE_BYTES - 1, b"\0") + b"x"
+    )
+    assert run(volume, Operation.VERIFY, device=3, **compare).message.endswith(str(SIZE_BYTES - 1))
+
+
+def test_verification_reports_each_volume_with_the_name(
+    volume: Volume, empty_repository: Path
+) -> None:
+    former = Volume(volume.directory, volume_id=24 * "0").with_repositories(empty_repository)
+    back_up(former, 1, b"x")
+    back_up(former, 2, b"x", volume=described(former, "broken"))
+    back_up(volume, 3, b"x")
+    opened = {each.names: each.last_backup for each in run(volume, Operation.OPEN).repositories}
+    assert opened == {("data", "broken"): "broken@t2", ("data",): "data@t3"}
+    next(Path(former.access.url, former.id).glob("data/*/*")).unlink()
+    status = run(volume, Operation.VERIFY, selector="data")
+    results = [(each.volume_id, bool(each.damage), each.verified) for each in status.repositories]
+    assert results == [(former.id, True, False), (volume.id, False, True)]
+    assert status.error_code == "Damaged"
+    shutil.rmtree(Path(volume.access.url, volume.id))
+    status = run(volume, Operation.VERIFY, selector=volume.id)
+    assert (status.error_code, [each.names for each in status.repositories]) == ("NotFound", [()])
 
 
 def test_restore_opens_the_repository_twice(

@@ -60,3 +60,10 @@ def test_newest_backup_survives_clock_jumps():
 def test_negative_count_is_refused():
     with pytest.raises(InvalidError):
         kept(Retention(last=-1))
+
+
+def test_periods_of_a_set_follow_those_of_its_index():
+    index = ("2026-06-29T23:55", "2026-06-30T23:55", "2026-07-01T23:55")
+    follower = ("2026-06-30T00:05", "2026-07-01T00:05", "2026-07-02T00:05")
+    assert kept(Retention(monthly=2), index) == [2, 3]
+    assert kept(Retention(monthly=2, lag_s=600), follower) == [2, 3]

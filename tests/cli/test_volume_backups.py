@@ -32,6 +32,8 @@ def test_requests(run: Run, cluster: FakeCluster) -> None:
     expected = {
         "create data --to nas": requests.CreateBackup(volume="data", target="nas"),
         "verify gone --repair": requests.VerifyBackups(volume="gone", repair=True),
+        "verify data --compare": requests.VerifyBackups(volume="data", compare=True),
+        "create data --full": requests.CreateBackup(volume="data", full=True),
         "restore data new": requests.RestoreBackup(backup="data", name="new"),
         "restore data@1 new --target nas --copies 3 --head m1": requests.RestoreBackup(
             backup="data@1", name="new", target="nas", copies=3, head="m1"
@@ -253,6 +255,26 @@ def test_results_are_shown_with_the_volume(run: Run, cluster: FakeCluster) -> No
     assert re.search(
         r"^data +nas +unpruned .*data to nas: not pruned: read-only", text, re.M | re.S
     )
+
+
+def test_status_includes_deleted_volumes(run: Run, cluster: FakeCluster) -> None:
+    gone = views.RetainedBackupsView(
+        target="nas", volume="gone", volume_id="v9", last_backup="gone@1", last_success_s=1.7e9,
+        verified_s=0.0, damage="",
+    )  # fmt: skip
+    cluster.targets = (replace(NAS, retained=(gone,)),)
+    for names in ((), ("gone",), ("v9",)):
+        assert re.search(
+            r"^gone +nas +retained +2023", run("backup", "status", *names).stdout, re.M
+        )
+    assert "gone" not in run("backup", "status", "data").stdout
+
+
+def test_commands_name_their_effect_on_backups(run: Run, cluster: FakeCluster) -> None:
+    cluster.volumes = (replace(VOLUMES[0], backups=(NIGHTLY,)),)
+    assert "backup schedule data --off" in run("volume", "rename", "v1", "data").stderr
+    cluster.targets = (replace(NAS, head=""),)
+    assert "mount its folder" in run("node", "remove", "store2").stderr
 
 
 def test_completion(cluster: FakeCluster) -> None:

@@ -30,7 +30,7 @@ def test_back_up_schedule_restore_and_delete() -> None:
         assert "backup target add" in ctl("backup create data", 3)
         ctl("backup target add nas /mnt/nas --password-file -")
         ctl("backup create data")
-        ctl("backup verify data")
+        assert "matches its snapshot" in ctl("backup verify data --compare")
         (backup,) = backups()
         assert backup.verified_s
         ctl(f"backup restore {backup.name} restored")
@@ -49,7 +49,11 @@ def test_back_up_schedule_restore_and_delete() -> None:
         assert backups() == ()
 
         ctl("backup schedule data --every 1d --at 02:00 --time-zone UTC --keep-daily 7")
-        changed = ctl("backup schedule data --keep-monthly 6")
+        changed = ctl("backup schedule data --keep-monthly 6 --full-every 7d")
         assert "every 1d at 02:00 UTC, keeping 7 daily, 6 monthly" in changed
         ctl("backup schedule data --off")
         assert "the target is full" not in ctl("status")
+
+        ctl("backup create restored --full")
+        ctl("volume delete restored --yes")
+        assert "retained" in ctl("backup status restored")

@@ -1,6 +1,7 @@
 """All mutants, by promise."""
 
 from tools.mutants import (
+    backups,
     caches,
     callers,
     connections,
@@ -32,6 +33,7 @@ MUTANTS = (
     *epochs.MUTANTS,
     *durability.MUTANTS,
     *caches.MUTANTS,
+    *backups.MUTANTS,
     *disks.MUTANTS,
     *encryption.MUTANTS,
     *zeroing.MUTANTS,

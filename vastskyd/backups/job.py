@@ -18,10 +18,11 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.backups.comparison import Comparison
 from vastskyd.backups.target import Target
 from vastskyd.backups.values import Backup, Retention, Source, VolumeInfo
 from vastskyd.model.backup_access import BackupAccess
-from vastskyd.model.cluster.backups import BackedUpVolume, Operation, Work
+from vastskyd.model.cluster.backups import REPOSITORIES_MAX, BackedUpVolume, Operation, Work
 from vastskyd.model.cluster.keys import is_key_id
 from vastskyd.model.device_names import SnapshotDeviceName, VolumeDeviceName
 from vastskyd.model.errors import (
@@ -29,6 +30,7 @@ from vastskyd.model.errors import (
     CancelledError,
     ConflictError,
     DamagedError,
+    DeniedError,
     DeviceError,
     InvalidError,
     NotFoundError,
@@ -40,6 +42,7 @@ from vastskyd.model.state.backup_state import (
     INPUT_FILE,
     STATUS_FILE,
     FoundBackup,
+    RepositoryStatus,
     RunInput,
     RunStatus,
 )
@@ -54,6 +57,8 @@ _UDEV_POLL_S: Final = 0.1
 # Each volume has its own repository, which takes half a second to open.
 _VOLUMES_PER_PAGE: Final = 16
 _NAMED_MAX: Final = 10
+# Adding a target lists repositories for this long, and only names the remaining ones.
+_SURVEY_S: Final = 20.0
 
 
 def main(directory: Path) -> int:
@@ -151,6 +156,24 @@ class BackupJob:
         message = "created a new catalog" if created else "opened the existing catalog"
         location = self._target.location()
         self._set(message=f"{message} ({location})" if location else message)
+        deadline_s, found = time.monotonic() + _SURVEY_S, []
+        volumes = {} if created else self._target.volumes()
+        for volume_id, name in list(volumes.items())[:REPOSITORIES_MAX]:
+            unlisted = RepositoryStatus(volume_id=volume_id, names=(name,))
+            found.append(
+                self._survey(volume_id, name)[0] if time.monotonic() < deadline_s else unlisted
+            )
+        self._set(repositories=tuple(found))
+
+    def _survey(self, volume_id: str, name: str) -> tuple[RepositoryStatus, list[Backup]]:
+        backups, unreadable = self._target.readable_backups(volume_id, name, self._work.target)
+        if unreadable:
+            return RepositoryStatus(volume_id=volume_id, names=(name,)), backups
+        return RepositoryStatus.of(volume_id, [*map(_found, backups)]), backups
+
+    def _add(self, repository: RepositoryStatus, **members: object) -> None:
+        repository = msgspec.structs.replace(repository, **members)
+        self._set(repositories=(*(self._status.repositories or ()), repository))
 
     def _back_up(self) -> None:
         work, volume = self._work, _volume(self._work)
@@ -169,7 +192,7 @@ class BackupJob:
         backup = self._target.back_up(source, self._progress)
         self._set(backups=(_found(backup),), message="")
         if work.keep is not None:
-            keep = Retention(**msgspec.structs.asdict(work.keep))
+            keep = Retention(**msgspec.structs.asdict(work.keep), lag_s=work.lag_s)
             expire = partial(self._target.apply_retention, volume.id, keep)
             self._tidy("removing old backups", expire)
 
@@ -209,19 +232,35 @@ class BackupJob:
         backup = self._target.find(self._work.selector)
         self._target.delete(backup)
         self._set(backups=(_found(backup),))
+        with suppress(VastskyError):  # the backup is deleted all the same
+            self._add(self._survey(backup.volume_id, backup.volume)[0])
         self._tidy("freeing space", lambda: self._target.prune(backup.volume_id))
 
     def _selected(self) -> dict[str, str]:
-        """Returns the names of the volumes that the work selects, by id."""
+        """Returns the latest names of the volumes that the work selects, by id. A former name
+        selects a volume while one of its backups may have that name."""
         text, known = self._work.selector, self._work.volume
         return {
-            volume_id: name
-            for volume_id, name in self._target.volumes().items()
-            if text in ("", volume_id, name) or (known is not None and known.id == volume_id)
+            volume_id: names[-1]
+            for volume_id, names in self._target.names().items()
+            if text in ("", volume_id, names[-1])
+            or (known is not None and known.id == volume_id)
+            or (text in names and self._has_name(volume_id, text))
         }
 
-    def _repositories(self) -> list[str]:
-        if found := sorted(self._selected()):
+    def _has_name(self, volume_id: str, name: str) -> bool:
+        backups, unreadable = self._target.readable_backups(volume_id, name, self._work.target)
+        return bool(unreadable) or any(each.volume == name for each in backups)
+
+    def _repositories(self) -> dict[RepositoryStatus, list[Backup]]:
+        """Returns the selected repositories that have backups, and reports the others."""
+        self._set(repositories=())
+        selected, known = self._selected(), self._work.volume
+        if known is not None:  # its catalog entry may be lost
+            selected.setdefault(known.id, known.name)
+        found = dict(self._survey(*each) for each in sorted(selected.items()))
+        self._set(repositories=tuple(each for each in found if not each.names))
+        if found := {each: backups for each, backups in found.items() if each.names}:
             return found
         for damage in self._target.catalog_damage(self._work.target):
             raise DamagedError(damage.message, hint=damage.hint)
@@ -231,27 +270,59 @@ class BackupJob:
         )
 
     def _verify(self) -> None:
-        """restic counts pack files, which are converted to an estimate in bytes."""
-        work, done_bytes = self._work, 0
-        sizes = {
-            volume_id: sum(each.added_bytes for each in self._target.backups(volume_id))
-            // work.parts
-            for volume_id in self._repositories()
-        }
+        """Continues after a damaged repository. restic counts pack files, which are converted to
+        an estimate in bytes."""
+        work, done_bytes, found = self._work, 0, self._repositories()
+        sizes = {each: sum(b.added_bytes for b in found[each]) // work.parts for each in found}
         self._report(message=f"reading from {work.target}", total_bytes=sum(sizes.values()))
 
         def show(start_bytes: int, size_bytes: int, done: int, total: int) -> None:
             self._progress(start_bytes + size_bytes * done // max(total, 1), sum(sizes.values()))
 
-        for volume_id, size_bytes in sizes.items():
+        errors = []
+        for each, size_bytes in sizes.items():
             progress = partial(show, done_bytes, size_bytes)
-            self._target.verify(volume_id, work.part, work.parts, progress)
+            try:
+                self._target.verify(each.volume_id, work.part, work.parts, progress)
+            except (DamagedError, DeniedError) as error:  # the catalog has accepted the password
+                self._add(each, damage=error.message[:TEXT_LENGTH_MAX])
+                errors.append(error)
+            else:
+                self._add(each, verified=True)
             done_bytes += size_bytes
+        if errors:
+            raise errors[0]
+        if work.compare:
+            self._compare([backup for each in found.values() for backup in each])
         self._set(message="")
+
+    def _compare(self, backups: list[Backup]) -> None:
+        work, volume = self._work, _volume(self._work)
+        hint = f"create a new one: `vastskyctl backup create {volume.name} --to {work.target}`"
+        backup = next(
+            (b for b in reversed(backups) if b.content == f"{volume.id}.{work.device}"), None
+        )
+        if backup is None:
+            raise NotFoundError(f"{work.target} has no backup of the volume's snapshot", hint=hint)
+        self._report(message=f"comparing {backup.name} with its snapshot")
+        try:
+            with open(self._device(f"{volume.id}@{work.device}"), "rb") as device:
+                comparison = Comparison(device.fileno(), self._given.mapped, self._cancel)
+                self._target.restore(backup, comparison.expect, self._progress)
+                comparison.expect_zeros(backup.size_bytes)
+        except OSError as error:
+            raise DeviceError(f"cannot read the snapshot: {error.strerror}") from None
+        self._set(compared=backup.name)
+        if (offset := comparison.first_difference) is not None:
+            message = f"backup {backup.name} differs from its snapshot, first at byte {offset}"
+            raise DamagedError(message, hint=f"scrub the volume, delete this backup, and {hint}")
 
     def _repair(self) -> None:
         self._report(message=f"searching for damaged data on {self._work.target}")
-        lacking = [b.name for each in self._repositories() for b in self._target.repair(each)]
+        lacking = []
+        for each in self._repositories():
+            lacking += [backup.name for backup in self._target.repair(each.volume_id)]
+            self._add(each)
         names = ", ".join(lacking[:_NAMED_MAX]) + (", …" if lacking[_NAMED_MAX:] else "")
         self._set(message=f"these backups lack data: {names}" if lacking else "")
 

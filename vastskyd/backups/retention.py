@@ -31,6 +31,7 @@ def expired(backups: Sequence[Backup], keep: Retention) -> list[Backup]:
         for each in newest_first:
             if len(last_in) == count:
                 break
-            last_in.setdefault(datetime.fromtimestamp(each.made_s, UTC).strftime(period), each.id)
+            made = datetime.fromtimestamp(each.made_s - keep.lag_s, UTC)
+            last_in.setdefault(made.strftime(period), each.id)
         kept.update(last_in.values())
     return [each for each in reversed(newest_first) if each.id not in kept]

@@ -132,6 +132,13 @@ class Target:
         """Returns the latest name of each volume in the catalog, by id."""
         return {each.volume_id: each.name for each in self._entries()}
 
+    def names(self) -> dict[str, list[str]]:
+        """Returns all names that each volume has had, the latest last."""
+        names: dict[str, list[str]] = {}
+        for each in self._entries():
+            names.setdefault(each.volume_id, []).append(each.name)
+        return names
+
     def catalog_damage(self, target: str) -> list[UnreadableVolume]:
         """Returns an error if the last call of `volumes` may have missed one."""
         try:

@@ -92,3 +92,5 @@ class Retention(Record):
     weekly: int = 0
     monthly: int = 0
     yearly: int = 0
+    lag_s: float = 0.0
+    """The periods begin this much later."""

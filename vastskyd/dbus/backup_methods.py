@@ -41,7 +41,7 @@ MANAGER_METHODS = (
         "VerifyBackups", requests.VerifyBackups,
         "Reads all backups of a volume from a target, and checks them.",
         Action.BACK_UP, destroys=("repair",),
-        raises=(BusyError, NotFoundError),
+        raises=(BusyError, ConflictError, NotFoundError),
     ),
     Method(
         "RestoreBackup", requests.RestoreBackup,

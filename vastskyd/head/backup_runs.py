@@ -26,6 +26,7 @@ _log = logging.getLogger(__name__)
 
 _TICK_S = 1.0
 _RETRY_S = 5.0
+_BUSY_TIMEOUT_S = 3600.0
 _LISTINGS_MAX = 2
 _LISTING_POLL_S = 0.1
 # After this time a listing is answered as not ended. D-Bus clients wait 25 s by default.
@@ -114,7 +115,7 @@ class BackupRuns:
 
     async def _input(self, run: BackupRun) -> RunInput:
         work = run.work
-        if work.operation is not Operation.BACK_UP or work.volume is None:
+        if not work.device or work.volume is None:
             return RunInput(work=work)
         pool = PoolName(work.volume.id, run.epoch)
         mapped = await self._ranges(pool, work.device, None)
@@ -128,8 +129,17 @@ class BackupRuns:
     async def _ranges(
         self, pool: PoolName, device: int, since: int | None
     ) -> tuple[tuple[int, int], ...]:
-        found = await self._pools.changed_ranges(pool, device, since)
-        return tuple((each.offset_bytes, each.length_bytes) for each in found)
+        """Outlasts the comparisons that users request, which take minutes in a large pool."""
+        deadline_s = self._clock.monotonic_s() + _BUSY_TIMEOUT_S
+        while True:
+            try:
+                found = await self._pools.changed_ranges(pool, device, since)
+            except BusyError:
+                if self._clock.monotonic_s() >= deadline_s:
+                    raise
+                await self._clock.sleep(_TICK_S)
+            else:
+                return tuple((each.offset_bytes, each.length_bytes) for each in found)
 
     async def _remove(self, run: str) -> None:
         if (starting := self._starting.get(run)) is not None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from vastskyd.manager.state.backups import find_target, plan_of, usable_heads
+from vastskyd.manager.state.backups import find_target, results_of, usable_heads
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.paging import check_limit
 from vastskyd.model.api.requests import ListBackups
@@ -16,7 +16,6 @@ from vastskyd.model.errors import (
     UnreachableError,
     from_code,
 )
-from vastskyd.model.ids import VolumeId
 from vastskyd.model.protocol.peer_requests import ReadBackups
 from vastskyd.model.state.backup_state import FoundBackup, RunStatus
 from vastskyd.ports.peers import Peers
@@ -70,9 +69,8 @@ def _work(context: PlanningContext, request: ListBackups) -> Work:
 
 
 def _view(context: PlanningContext, target: str, backup: FoundBackup) -> VolumeBackup:
-    volume = context.records.volumes.get(VolumeId(backup.volume_id))
-    plan = None if volume is None else plan_of(volume, target)
-    verified_s = 0.0 if plan is None or plan.damage else plan.verified_s
+    plan = results_of(context, backup.volume_id, target)
+    verified_s = 0.0 if plan.damage or plan.mismatched == backup.name else plan.verified_s
     return VolumeBackup(
         name=backup.name,
         id=backup.id,

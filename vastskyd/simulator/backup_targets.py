@@ -17,7 +17,7 @@ from vastskyd.model.errors import (
     NotFoundError,
     VastskyError,
 )
-from vastskyd.model.state.backup_state import FoundBackup, RunInput, RunStatus
+from vastskyd.model.state.backup_state import FoundBackup, RepositoryStatus, RunInput, RunStatus
 from vastskyd.model.units import GRAIN_BYTES, align_up
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op
@@ -109,6 +109,8 @@ class FakeRun:
 
     async def _perform(self, target: FakeTarget) -> None:
         match self.work.operation:
+            case Operation.OPEN:
+                self._describe(target, {each.volume.id for each in target.backups})
             case Operation.BACK_UP:
                 await self._back_up(target)
             case Operation.RESTORE:
@@ -116,7 +118,8 @@ class FakeRun:
             case Operation.FIND:
                 self._set(volume=self._find(target).volume)
             case Operation.DELETE:
-                target.backups.remove(self._find(target))
+                target.backups.remove(deleted := self._find(target))
+                self._describe(target, {deleted.volume.id})
                 self._set(message=target.prune_error)
             case Operation.LIST:
                 self._list(target)
@@ -126,8 +129,7 @@ class FakeRun:
 
     def _selected(self, target: FakeTarget) -> list[StoredBackup]:
         text, _, label = self.work.selector.partition("@")
-        is_listing = self.work.operation is Operation.LIST
-        known = self.work.volume.id if is_listing and self.work.volume else ""
+        known = self.work.volume.id if self.work.volume else ""
         return [
             each
             for each in target.backups
@@ -161,16 +163,39 @@ class FakeRun:
         )  # fmt: skip
         self._set(unreadable=() if self.work.after else tuple(unreadable))
 
+    def _describe(self, target: FakeTarget, volumes: set[str], *, checked: bool = False) -> None:
+        found = []
+        for volume in sorted(volumes):
+            status = RepositoryStatus.of(
+                volume, [b.found for b in target.backups if b.volume.id == volume]
+            )
+            if checked and volume in target.damaged:
+                status = msgspec.structs.replace(
+                    status, damage=f"a pack file of volume {volume} is damaged"
+                )
+            found.append(msgspec.structs.replace(status, verified=checked and not status.damage))
+        self._set(repositories=tuple(found))
+
     async def _verify(self, target: FakeTarget) -> None:
-        volume = self._find(target).volume.id
-        grains = {item for each in self._selected(target) for item in each.grains.items()}
+        work, selected = self.work, self._selected(target)
+        grains = {item for each in selected for item in each.grains.items()}
         await asyncio.sleep(len(grains) * target.grain_s)
-        if self.work.operation is Operation.REPAIR:
-            target.damaged.discard(volume)
-        elif volume in target.damaged:
-            raise DamagedError(f"a pack file of volume {volume} is damaged")
-        elif self.work.operation is Operation.MAINTAIN:
+        volumes: set[str] = {v.id for v in (work.volume, *(b.volume for b in selected)) if v}
+        if work.operation is Operation.REPAIR:
+            target.damaged -= volumes
+        self._describe(target, volumes, checked=True)
+        self._find(target)
+        for each in self.status.repositories or ():
+            if each.damage:
+                raise DamagedError(each.damage)
+        if work.operation is Operation.MAINTAIN:
             self._set(message=target.prune_error)
+        for backup in selected:
+            if work.volume and (backup.volume.id, backup.device) == (work.volume.id, work.device):
+                snapshot = await self._read(target, backup.volume, None)
+                self._set(compared=backup.found.name)
+                if snapshot.grains != backup.grains:
+                    raise DamagedError(f"backup {backup.found.name} differs from its snapshot")
 
     @contextmanager
     def _device(self) -> Iterator[Block]:
@@ -210,7 +235,7 @@ class FakeRun:
             own[work.device] = await self._read(target, volume, own.get(work.base))
             target.backups.append(own[work.device])
         self._set(backups=(own[work.device].found,), message="")
-        for each in _expired(list(own.values()), work.keep or Keep()):
+        for each in _expired(list(own.values()), work.keep or Keep(), work.lag_s):
             self._set(message=target.prune_error)
             if not target.prune_error:
                 target.backups.remove(each)
@@ -264,14 +289,14 @@ class FakeRun:
             await self._io(block, Bio(Op.FLUSH, 0))
 
 
-def _expired(backups: list[StoredBackup], keep: Keep) -> list[StoredBackup]:
+def _expired(backups: list[StoredBackup], keep: Keep, lag_s: float) -> list[StoredBackup]:
     """Applies the retention, with periods of equal length in place of calendar periods."""
     scheduled = sorted((b for b in backups if b.found.scheduled), key=lambda b: -b.device)
     kept = {each.device for each in scheduled[: max(1, keep.last)]}
     for name, period_s in _PERIODS_S.items():
         latest: dict[float, int] = {}
         for each in scheduled:
-            latest.setdefault(each.found.made_s // period_s, each.device)
+            latest.setdefault((each.found.made_s - lag_s) // period_s, each.device)
         kept.update(list(latest.values())[: getattr(keep, name)])
     return [] if keep == Keep() else [each for each in scheduled if each.device not in kept]
 

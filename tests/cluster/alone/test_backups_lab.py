@@ -116,7 +116,8 @@ def test_full_cancelled_and_incremental_backups(site: Site) -> None:
     site.sums[incremental.last_backup] = expected
     assert MIB <= incremental.added_bytes < 5 * MIB
     assert not site.volume("plain").snapshots
-    site.ctl("backup verify plain", JOB_S)
+    compared = site.ctl("backup verify plain --compare", JOB_S).stdout
+    assert f"{incremental.last_backup} on usb matches its snapshot" in compared
     site.nothing_left()
     assert PASSWORD not in site.sh("journalctl -b --no-pager -o cat | tr -d '\\0'")
 
@@ -133,6 +134,7 @@ def test_detached_thin_volume_and_unmounted_target(site: Site) -> None:
     site.sh(f"mount {site[ONE].disk_link(TARGET_DISK)} {MOUNT}")
     site.ctl("backup create thin", JOB_S)
     site.sums[site.backup_status("thin").last_backup] = expected
+    assert "matches its snapshot" in site.ctl("backup verify thin --compare", JOB_S).stdout
     site.nothing_left()
     eventually("the failure is cleared", lambda: not site.status().problems, 60)
 

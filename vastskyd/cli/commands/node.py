@@ -1,6 +1,7 @@
 """Defines the commands of `vastskyctl node`."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
@@ -29,7 +30,8 @@ from vastskyd.cli.output.text import (
 from vastskyd.cli.output.volume import health
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.cluster.backups import lost_head_note
+from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
@@ -181,6 +183,13 @@ def remove(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> No
     changes = options.apply_each({name: requests.RemoveNode(node=NodeId(name)) for name in names})
     with connect() as client:
         change_each(client, changes, "remove", "removed", as_json=as_json)
+        if not (options.dry_run or as_json):
+            with suppress(VastskyError):  # this host may be one of them
+                for each in client.ask(
+                    requests.ListBackupTargets(), views.BackupTargetList
+                ).targets:
+                    if each.url.startswith("/") and not each.head:
+                        say(lost_head_note(each.name, each.url), err=True)
 
 
 @node.command()

@@ -79,15 +79,20 @@ def _backup_row(backup: views.VolumeBackup) -> tuple[str, ...]:
     )
 
 
-def print_statuses(found: views.VolumeList) -> None:
+def print_statuses(found: views.BackupOverview) -> None:
     """Prints a row for each volume and target, and then their errors."""
     rows, problems = list[tuple[str, ...]](), list[str]()
     for volume in found.volumes:
         rows += [(volume.name, *_status_cells(each)) for each in volume.backups]
-        if not volume.backups:
+        if not volume.backups and all(each.volume_id != volume.id for each in found.retained):
             rows.append((volume.name, "", "none", "", "", ""))
         for each in volume.backups:
             problems += [f"{volume.name} to {each.target}: {text}" for text in _problems(each)]
+    for kept in found.retained:
+        word = paint("damaged" if kept.damage else "retained")
+        rows.append((kept.volume, kept.target, word, format_time(kept.last_success_s), "", ""))
+        if kept.damage:
+            problems.append(f"{kept.volume} ({kept.volume_id}) on {kept.target}: {kept.damage}")
     print_table(_STATUS_COLUMNS, rows)
     print_list("Problems", problems)
 
@@ -142,6 +147,7 @@ def _summary(status: views.BackupStatus) -> str:
         paint(state(status)),
         *_problems(status),
         status.last_backup and f"last {status.last_backup}",
+        status.last_full_s and f"last full read {format_time(status.last_full_s)}",
         status.next_s and f"next {format_time(status.next_s)}",
         describe_schedule(status),
     )

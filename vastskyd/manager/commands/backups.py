@@ -7,15 +7,20 @@ import msgspec
 
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
 from vastskyd.manager.commands.snapshots import check_space
-from vastskyd.manager.rules.backup_snapshots import older_head, start_backup
+from vastskyd.manager.rules.backup_snapshots import no_base, older_head, start_backup
 from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.backup_times import DAY_S, find_zone, first_time_s, next_time_s
 from vastskyd.manager.state.backups import (
+    all_results,
     backup_in_progress,
     find_target,
     knows_backups,
+    names_of,
+    namesakes,
     plan_of,
     put_plan,
+    results_of,
+    retain,
     start_task,
     usable_heads,
     volumes_with_plans,
@@ -202,7 +207,7 @@ def create_backup(context: PlanningContext, request: requests.CreateBackup) -> J
     _check_queue(context)
     if volume.pool is not None:
         check_space(context, volume, volume.pool, "get a snapshot for the backup")
-    return start_backup(context, volume, target, None)
+    return start_backup(context, volume, target, None, full=request.full)
 
 
 def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) -> None:
@@ -212,12 +217,19 @@ def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) 
     plan, what = BackupPlan(target=target), "no longer backed up"
     if schedule is not None:
         _check_targets(context, volume, target)
-        plan = plan_of(volume, target) or plan
-        if (old := plan.schedule) is not None and _times(old) == _times(schedule):
-            schedule = msgspec.structs.replace(old, keep=schedule.keep)
+        plan = results_of(context, volume.id, target)
+        old = plan.schedule or schedule
+        schedule = msgspec.structs.replace(
+            old if _times(old) == _times(schedule) else schedule,
+            keep=schedule.keep,
+            full_every_s=request.full_every_s or old.full_every_s,
+            namesakes=tuple(each.id for each in namesakes(context, volume, plan)),
+        )
         plan = msgspec.structs.replace(plan, schedule=schedule)
         what = f"backed up every {format_duration(schedule.every_s)}"
-    if plan != (plan_of(volume, target) or BackupPlan(target=target)):
+    if plan != (before := plan_of(volume, target) or BackupPlan(target=target)):
+        if schedule is None:
+            retain(context, volume.id, before)
         put_plan(context, volume.id, plan)
         message = f"volume {volume.name} is {what} to {target}"
         context.event(Severity.INFO, "backup-schedule-set", volume.id, message)
@@ -231,6 +243,10 @@ def _schedule(context: PlanningContext, request: requests.SetBackupSchedule) -> 
     if not EVERY_MIN_S <= request.every_s <= EVERY_MAX_S:
         raise InvalidError(
             "the interval between backups is out of range", hint="ask for 5m to 366d, or 0 for none"
+        )
+    if request.full_every_s and not EVERY_MIN_S <= request.full_every_s <= EVERY_MAX_S:
+        raise InvalidError(
+            "the interval between full reads is out of range", hint="ask for 5m to 366d"
         )
     counts = {each: getattr(request, f"keep_{each}") for each in Keep.__struct_fields__}
     for each, count in counts.items():
@@ -274,13 +290,34 @@ def _work(context: PlanningContext, operation: Operation, selector: str, target_
 
 
 def verify_backups(context: PlanningContext, request: requests.VerifyBackups) -> Job:
+    """A name selects the volume that has it now, and all that have backups under it."""
+    selector = backup_selector(request.volume, label=False)
+    if request.repair and request.compare:
+        raise InvalidError("a repair cannot include a comparison", hint="use one after the other")
+    volume = _find_volume(context, selector)
+    if request.compare:
+        volume = context.records.volume(selector)
+        targets = _comparable_targets(context, volume, request.target)
+    else:
+        own = selector if volume is None else volume.id
+        plans = (p for each, p in all_results(context) if each == own or selector in names_of(p))
+        targets = sorted({plan.target for plan in plans if names_of(plan)})
+    if request.target or not targets or (request.repair and targets[1:]):
+        targets = [_target_for(context, volume, request.target).name]
     operation = Operation.REPAIR if request.repair else Operation.VERIFY
-    work = _work(context, operation, backup_selector(request.volume, label=False), request.target)
-    volume = _find_volume(context, work.selector)
-    if volume is None or plan_of(volume, work.target) is None:
-        return start_task(context, work, work.selector)
-    by_id = msgspec.structs.replace(work, selector=volume.id)
-    return start_task(context, by_id, volume.name, volume.id)
+    work = _work(context, operation, selector, targets[0])
+    if volume is None or volume.restoring:
+        return start_task(context, work, selector, targets=tuple(targets))
+    known = BackedUpVolume(id=volume.id, name=volume.name, size_bytes=0)
+    work = msgspec.structs.replace(work, volume=known, compare=request.compare)
+    return start_task(context, work, volume.name, volume.id, targets=tuple(targets))
+
+
+def _comparable_targets(context: PlanningContext, volume: Volume, name: str) -> list[str]:
+    targets = [plan.target for plan in volume.backups if plan.base and name in ("", plan.target)]
+    if not targets:
+        raise no_base(volume, _target_for(context, volume, name).name)
+    return targets
 
 
 def delete_backup(context: PlanningContext, request: requests.DeleteBackup) -> Job:
@@ -308,6 +345,6 @@ def restore_backup(context: PlanningContext, request: requests.RestoreBackup) ->
     work = msgspec.structs.replace(work, volume=new)
     # The target knows only the names that volumes had at their backups.
     known = context.records.volume_named(work.selector)
-    if known is not None and (plan := plan_of(known, work.target)) and plan.last_backup:
+    if known is not None and results_of(context, known.id, work.target).last_backup:
         work = msgspec.structs.replace(work, selector=known.id)
-    return start_task(context, work, name, new.id, head, request.copies)
+    return start_task(context, work, name, new.id, head, copies=request.copies)

@@ -2,8 +2,18 @@
 
 from collections.abc import Iterator
 
+import msgspec
+
+from vastskyd.manager.state.backup_bases import full_every_s, is_incremental
 from vastskyd.manager.state.backup_times import is_late, next_attempt_s
-from vastskyd.manager.state.backups import backup_in_progress, plan_of, volumes_with_plans
+from vastskyd.manager.state.backups import (
+    all_results,
+    backup_in_progress,
+    names_of,
+    plan_of,
+    unprotected_successor,
+    volumes_with_plans,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListBackupTargets
@@ -12,12 +22,15 @@ from vastskyd.model.api.views import (
     BackupTargetList,
     BackupTargetView,
     Problem,
+    RetainedBackupsView,
     SubjectType,
 )
-from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, BackupTarget
+from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, BackupTarget, lost_head_note
 from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.ids import VolumeId
 from vastskyd.model.times import format_duration, shown_time
 
+_Finding = tuple[str, str, str]  # the kind, message and hint of a problem
 _NAMES_MAX = 100
 _NO_SCHEDULE = BackupSchedule(every_s=0.0, first_s=0.0, due_s=0.0)
 
@@ -25,19 +38,50 @@ _NO_SCHEDULE = BackupSchedule(every_s=0.0, first_s=0.0, due_s=0.0)
 def list_targets(context: PlanningContext, request: ListBackupTargets) -> BackupTargetList:
     targets, more = page(context.records.backup_targets.values(), lambda t: t.name, request)
     volumes = list(volumes_with_plans(context))
-    return BackupTargetList(targets=tuple(_target_view(t, volumes) for t in targets), next=more)
+    return BackupTargetList(
+        targets=tuple(_target_view(context, t, volumes) for t in targets), next=more
+    )
 
 
-def _target_view(target: BackupTarget, volumes: list[Volume]) -> BackupTargetView:
+def _target_view(
+    context: PlanningContext, target: BackupTarget, volumes: list[Volume]
+) -> BackupTargetView:
     names = sorted(volume.name for volume in volumes if plan_of(volume, target.name))
     return BackupTargetView(
         name=target.name,
         url=target.access.url,
-        head=target.head,
+        head=target.head if target.head in context.records.nodes else "",
         created_s=target.created_s,
         volume_count=len(names),
         volumes=tuple(names[:_NAMES_MAX]),
+        retained=tuple(retained_backups(context, target)),
     )
+
+
+def retained_backups(
+    context: PlanningContext, target: BackupTarget
+) -> Iterator[RetainedBackupsView]:
+    for each in target.retained:
+        yield RetainedBackupsView(
+            target=target.name,
+            volume=_name(context, each.volume, each.results),
+            volume_id=each.volume,
+            last_backup=each.results.last_backup,
+            last_success_s=each.results.last_success_s,
+            verified_s=each.results.verified_s,
+            damage=each.results.damage or each.results.mismatch,
+        )
+
+
+def _name(context: PlanningContext, volume_id: VolumeId, plan: BackupPlan) -> str:
+    volume = context.records.volumes.get(volume_id)
+    return names_of(plan)[-1] if volume is None else volume.name
+
+
+def target_notes(context: PlanningContext) -> Iterator[str]:
+    for target in context.records.backup_targets.values():
+        if target.access.url.startswith("/") and target.head not in context.records.nodes:
+            yield lost_head_note(target.name, target.access.url)
 
 
 def backup_statuses(context: PlanningContext, volume: Volume) -> tuple[BackupStatus, ...]:
@@ -64,12 +108,14 @@ def _status(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Backu
         last_backup=plan.last_backup,
         last_success_s=plan.last_success_s,
         added_bytes=plan.added_bytes,
-        incremental=bool(plan.base),
+        incremental=is_incremental(volume, plan, context.wall_s),
+        full_every_s=full_every_s(plan),
+        last_full_s=plan.full_s,
         failures=plan.failures,
         failed_s=plan.failed_s,
         error=plan.error,
         verified_s=plan.verified_s,
-        damage=plan.damage,
+        damage=plan.damage or plan.mismatch,
         prune_error=plan.retention_error or plan.prune_error,
     )
 
@@ -77,40 +123,55 @@ def _status(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Backu
 def backup_problems(context: PlanningContext) -> Iterator[Problem]:
     """Yields the backups that are damaged, have failed or are late. Their volumes may be at
     rest."""
-    for volume in volumes_with_plans(context):
-        for plan in volume.backups:
-            yield from _problems(context, volume, plan)
+    for volume_id, plan in all_results(context):
+        volume, name = context.records.volumes.get(volume_id), _name(context, volume_id, plan)
+        found = [
+            *_damage(name, volume_id, plan),
+            *(_problems(context, volume, plan) if volume else ()),
+        ]
+        for kind, message, hint in found:
+            problem = Problem(kind=kind, severity=Severity.WARNING, message=message, hint=hint)
+            if volume is not None:
+                problem = msgspec.structs.replace(
+                    problem, subject_type=SubjectType.VOLUME, subject=volume_id, about=name
+                )
+            yield problem
 
 
-def _problems(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Iterator[Problem]:
-    def problem(kind: str, message: str, hint: str) -> Problem:
-        return Problem(
-            kind=kind,
-            severity=Severity.WARNING,
-            subject_type=SubjectType.VOLUME,
-            subject=volume.id,
-            about=volume.name,
-            message=message,
-            hint=hint,
-        )
-
-    what = f"volume {volume.name} to {plan.target}"
+def _damage(name: str, volume_id: VolumeId, plan: BackupPlan) -> Iterator[_Finding]:
+    message = f"the backups of volume {name} on {plan.target} are damaged"
     if plan.damage:
-        hint = f"repair them: `vastskyctl backup verify {volume.name} --repair`"
-        message = f"the backups of volume {volume.name} on {plan.target} are damaged"
-        yield problem("backup-damaged", f"{message}: {plan.damage}", hint)
+        hint = f"repair them: `vastskyctl backup verify {name} --from {plan.target} --repair`"
+        yield "backup-damaged", f"{message}: {plan.damage}", hint
+    elif plan.mismatch:
+        backup = f"{volume_id}@{plan.mismatched.partition('@')[2]} --from {plan.target}"
+        hint = f"create a backup, and delete this one: `vastskyctl backup delete {backup}`"
+        yield "backup-damaged", f"{message}: {plan.mismatch}", hint
+
+
+def _problems(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Iterator[_Finding]:
+    what = f"volume {volume.name} to {plan.target}"
+    if successor := unprotected_successor(context, volume, plan):
+        message = (
+            f"volume {successor.name} has no backup: the schedule for {plan.target} belongs to its"
+            f" predecessor, now named {volume.name}, and deletes no backups meanwhile"
+        )
+        hint = (
+            f"back up {successor.name}; or turn off the schedule of {volume.name}, or set it again"
+        )
+        yield "backup-volume-replaced", message, hint
     if why := plan.retention_error or plan.prune_error:
         hint = f"try again: `vastskyctl backup create {volume.name} --to {plan.target}`"
         if plan.retention_error:
             hint = "check the target; the next scheduled backup tries again"
         message = f"the backups of volume {volume.name} on {plan.target} were not pruned"
-        yield problem("backup-prune-failed", f"{message}: {why}", hint)
+        yield "backup-prune-failed", f"{message}: {why}", hint
     if plan.failures:
         hint = f"try again: `vastskyctl backup create {volume.name} --to {plan.target}`"
         if plan.schedule is not None:
             hint = f"the next attempt is due at {shown_time(next_attempt_s(plan, context.wall_s))}"
-        yield problem("backup-failed", f"the last backup of {what} failed: {plan.error}", hint)
+        yield "backup-failed", f"the last backup of {what} failed: {plan.error}", hint
     elif plan.schedule is not None and is_late(plan, context.wall_s):
         late = format_duration(context.wall_s - plan.schedule.due_s)
         hint = "`vastskyctl job list --running` shows the backups that are running or queued"
-        yield problem("backup-late", f"the backup of {what} is {late} late", hint)
+        yield "backup-late", f"the backup of {what} is {late} late", hint

@@ -404,7 +404,7 @@ def _backup(context: PlanningContext, job: Job) -> Progress:
         return done_bytes, (volume and _head_obstacle(context, volume)) or message
     if task.outcome:
         return job.total_bytes, _waiting_for_head(context, volume, "detach the volume")
-    if job.kind is JobKind.BACKUP:
+    if job.kind is not JobKind.RESTORE:
         return _snapshot(context, job, volume)
     preparing = _preparing(context, _new_extents(volume, volume.segments))
     return 0, preparing or _waiting_for_head(context, volume, "attach the volume")

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
-from vastskyd.manager.derived.backup_views import backup_statuses
+from vastskyd.manager.derived.backup_views import backup_statuses, retained_backups
 from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.views import BackupStatus, ServiceView
@@ -69,7 +69,13 @@ def backup_metrics(look: Callable[[], PlanningContext]) -> Steps:
     yield Family(BACKUP_ADDED, ((labels, each.added_bytes) for labels, each in complete))
     yield Family(BACKUP_LATE, ((labels, each.late) for labels, each in shown))
     yield Family(BACKUP_FAILURES, ((labels, each.failures) for labels, each in shown))
-    yield Family(BACKUP_DAMAGED, ((labels, bool(each.damage)) for labels, each in shown))
+    targets = context.records.backup_targets.values()
+    retained = (each for target in targets for each in retained_backups(context, target))
+    damaged: dict[_Labels, bool] = {
+        (each.volume, each.volume_id, each.target): True for each in retained if each.damage
+    }
+    damaged |= {labels: bool(each.damage) for labels, each in shown}
+    yield Family(BACKUP_DAMAGED, list(damaged.items())[:SERIES_MAX])
     yield Family(BACKUP_PRUNE_FAILED, ((labels, bool(each.prune_error)) for labels, each in shown))
 
 

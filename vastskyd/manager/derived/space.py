@@ -1,11 +1,14 @@
 """Adds up the raw capacity of disks, split by whether new extents can be allocated from it."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.records import SERVING
 from vastskyd.model.ids import NodeId
+from vastskyd.model.units import format_size
+
+_NEARLY_FULL = 0.95
 
 
 @dataclass
@@ -52,3 +55,11 @@ def space_of(context: PlanningContext, nodes: Iterable[NodeId]) -> Space:
     for node in nodes:
         space.add(context, node)
     return space
+
+
+def space_notes(space: Space) -> Iterator[str]:
+    if space.used_bytes > _NEARLY_FULL * space.capacity_bytes:
+        yield (
+            f"the disks are nearly full ({format_size(space.free_bytes)} free): snapshots, backups"
+            " and rebuilds need free space; enrol disks or delete volumes"
+        )

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from operator import itemgetter
 
+from vastskyd.manager.derived.backup_views import target_notes
 from vastskyd.manager.derived.colocation import colocation_notes
 from vastskyd.manager.derived.desired_state import (
     candidate_message,
@@ -27,7 +28,7 @@ from vastskyd.manager.derived.health import (
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.placement_views import placement_notes
 from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuild_start_s, worst_of
-from vastskyd.manager.derived.space import space_of
+from vastskyd.manager.derived.space import space_notes, space_of
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_views import count_attached
 from vastskyd.manager.rules.maintenance import (
@@ -116,7 +117,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         transport=cluster.transport,
         default_cache=cluster.cache,
         trust_storage_hosts=not cluster.sealing_key,
-        notes=() if request.brief else _notes(context),
+        notes=() if request.brief else (*_notes(context), *space_notes(space)),
         problem_count=len(problems),
         worst_problems=worst_of(context, health, problems),
         volumes_single=state.indexes.single,
@@ -176,6 +177,7 @@ def _notes(context: PlanningContext) -> tuple[str, ...]:
         *network_notes(context),
         *unreached_notes(context),
         *maintenance_notes(context),
+        *target_notes(context),
     )
 
 

@@ -43,6 +43,7 @@ from vastskyd.manager.rebuild.parity import (
 )
 from vastskyd.manager.rebuild.settings import settle_services, with_settings
 from vastskyd.manager.rebuild.unfinished import completed
+from vastskyd.manager.state.backup_bases import without_trusted_bases
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
 from vastskyd.manager.state.geometry import with_own_layout
@@ -171,7 +172,7 @@ class _Rebuilding:
             attachment=attachment,
             created_s=self._source.now_s if before is None else before.created_s,
             transport=self._transport(volume) if before is None else before.transport,
-            backups=() if before is None else before.backups,
+            backups=() if before is None else without_trusted_bases(before.backups),
             pool=_pool(found, segments),
             sector_bytes=newest.sector_bytes,
             key_id=max(f.record.key_id for f in found),

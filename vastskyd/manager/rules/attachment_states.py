@@ -16,6 +16,7 @@ from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.hand_over import continue_hand_over, fall_back, refuse_hand_over
 from vastskyd.manager.rules.maintenance import keep_in_use
 from vastskyd.manager.state.absences import is_restarting
+from vastskyd.manager.state.backup_bases import require_full_backups
 from vastskyd.manager.state.backups import has_readers, readers_of
 from vastskyd.manager.state.clones import is_on_source, source_error, source_of
 from vastskyd.manager.state.context import PlanningContext, segment_name
@@ -216,6 +217,7 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
         return
     if attachment.forced:
         volume = _fail_unfenced_legs(context, volume, attachment)
+        volume = require_full_backups(context, volume)
     volume = _settle_doubtful_legs(context, volume)
     fenced = msgspec.structs.replace(with_boot_id(context, attachment), fences=None)
     _with_state(context, volume, fenced, AttachmentState.ATTACHING)

@@ -1,20 +1,45 @@
 """Ends backup tasks, and records their results in the targets, plans and events."""
 
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
+from vastskyd.manager.rules.backup_findings import (
+    ERROR_LENGTH_MAX,
+    checked_repositories,
+    record_catalog,
+    record_check,
+    record_contents,
+)
+from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.rules.restores import create_restored_volume
 from vastskyd.manager.state.backup_times import DAY_S, next_time_s
-from vastskyd.manager.state.backups import pending_restore, plan_of, put_plan, start_task
+from vastskyd.manager.state.backups import (
+    change_results,
+    names_of,
+    pending_restore,
+    plan_of,
+    put_plan,
+    results_of,
+    start_task,
+)
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.backups import BackupPlan, BackupTarget, BackupTask, Operation, Work
+from vastskyd.model.cluster.backups import (
+    NAMES_MAX,
+    BackupPlan,
+    BackupTarget,
+    BackupTask,
+    Operation,
+    Work,
+)
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import (
     CancelledError,
     DamagedError,
     FailedError,
     VastskyError,
+    from_code,
 )
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.backup_state import FoundBackup, RunStatus
@@ -23,7 +48,7 @@ from vastskyd.model.units import format_size
 MAINTAIN_EVERY_S = 7 * DAY_S
 RETRY_PRUNE_S = DAY_S
 CHECK_PARTS = 4
-_ERROR_LENGTH_MAX = 1000
+CHECKS = (Operation.VERIFY, Operation.MAINTAIN)
 
 
 def release_source(context: PlanningContext, task: BackupTask) -> None:
@@ -45,6 +70,8 @@ def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -
     job, work = context.records.jobs[task.id], task.work
     release_source(context, task)
     context.records.delete(task)
+    if later := ", ".join(each.name for each in _later_targets(context, task)):
+        error = from_code(error.code, f"{error.message}; not verified: {later}", error.hint)
     context.fail_job(job, error)
     volume, plan = context.records.volumes.get(task.volume), _plan(context, task)
     if isinstance(error, CancelledError):
@@ -55,8 +82,8 @@ def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -
             record_failure(context, volume, work.target, error)
     elif isinstance(error, DamagedError) and work.operation is not Operation.OPEN:
         if work.operation is Operation.RESTORE:
-            task = msgspec.structs.replace(task, volume=VolumeId(work.selector.partition("@")[0]))
-        _change_plan(context, task, damage=error.message[:_ERROR_LENGTH_MAX])
+            source, damage = work.selector.partition("@")[0], error.message[:ERROR_LENGTH_MAX]
+            change_results(context, source, work.target, damage=damage)
         message = f"{job.about} on target {work.target}: {error.message}"
         context.event(Severity.ERROR, "backup-damaged", job.subject, message)
     elif work.operation is Operation.MAINTAIN:
@@ -65,7 +92,7 @@ def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -
 
 def _record_pruning(context: PlanningContext, task: BackupTask, member: str, why: str) -> None:
     """Stores one of the plan's errors of pruning, or clears it. A repeated one writes no event."""
-    plan, why = _plan(context, task), why[:_ERROR_LENGTH_MAX]
+    plan, why = _plan(context, task), why[:ERROR_LENGTH_MAX]
     if plan is None or why == getattr(plan, member):
         return
     _change_plan(context, task, **{member: why})
@@ -79,8 +106,8 @@ def record_failure(
     context: PlanningContext, volume: Volume, target: str, error: VastskyError
 ) -> None:
     """Stores why a backup has failed. Retries that fail for the same reason write no event."""
-    plan = plan_of(volume, target) or BackupPlan(target=target)
-    why = "; ".join(filter(None, (error.message, error.hint)))[:_ERROR_LENGTH_MAX]
+    plan = results_of(context, volume.id, target)
+    why = "; ".join(filter(None, (error.message, error.hint)))[:ERROR_LENGTH_MAX]
     failed = msgspec.structs.replace(
         plan, failures=plan.failures + 1, failed_s=context.wall_s, error=why
     )
@@ -90,8 +117,13 @@ def record_failure(
         context.event(Severity.ERROR, "backup-failed", volume.id, message)
 
 
-def record_success(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+def record_result(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    """Handles a run that has ended."""
     try:
+        if task.work.operation in CHECKS and (lost := record_check(context, task, status)):
+            raise DamagedError(lost, hint="create a backup, and verify again")
+        if status.error_code:
+            raise from_code(status.error_code, f"on {task.head}: {status.message}", status.hint)
         _RESULTS[task.work.operation](context, task, status)
     except VastskyError as error:
         fail_task(context, task, error)
@@ -120,10 +152,11 @@ def _the_backup(status: RunStatus) -> FoundBackup:
 def _opened(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     assert task.head is not None  # noqa: S101 - it has reported
     work, before = task.work, context.records.backup_targets.get(task.work.target)
-    created_s = context.wall_s if before is None else before.created_s
-    context.records.put(
-        BackupTarget(name=work.target, access=work.access, head=task.head, created_s=created_s)
+    target = before or BackupTarget(
+        name=work.target, access=work.access, head=task.head, created_s=context.wall_s
     )
+    context.records.put(msgspec.structs.replace(target, access=work.access, head=task.head))
+    record_catalog(context, work.target, status, has_moved=target.access.url != work.access.url)
     message = (
         f"backup target {work.target} {'added' if before is None else 'changed'}: {status.message}"
         f" at {work.access.url}"
@@ -136,11 +169,16 @@ def _opened(context: PlanningContext, task: BackupTask, status: RunStatus) -> No
 
 def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     work, backup = task.work, _the_backup(status)
-    plan = _plan(context, task) or BackupPlan(target=work.target)
+    plan = results_of(context, task.volume, work.target)
+    former = (name for name in names_of(plan) if name != backup.volume)
     is_maintenance_due = _is_maintenance_due(context, plan, work)
     plan = msgspec.structs.replace(
         plan if work.keep is None else _with_next_time(context, plan),
         base=work.device,
+        names=(*former, backup.volume)[-NAMES_MAX:],
+        size_bytes=backup.size_bytes,
+        legs=task.legs,
+        full_s=context.wall_s if task.full else plan.full_s,
         last_backup=backup.name,
         last_success_s=work.made_s,
         added_bytes=backup.added_bytes,
@@ -156,7 +194,7 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
         _record_pruning(context, task, "retention_error", status.message)
     if status.message:
         message += f"; old backups of {backup.volume} stay on {work.target}: {status.message}"
-    end_task(context, task, message)
+    end_task(context, task, "; ".join(filter(None, (message, task.note))))
     if is_maintenance_due:
         maintenance = Work(
             operation=Operation.MAINTAIN,
@@ -178,12 +216,18 @@ def _is_maintenance_due(context: PlanningContext, plan: BackupPlan, work: Work) 
 
 
 def _found(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
-    create_restored_volume(context, task, _the_backup(status), status.volume)
+    backup, target = _the_backup(status), task.work.target
+    if not names_of(results_of(context, backup.volume_id, target)):
+        change_results(context, backup.volume_id, target, names=(backup.volume,))
+    create_restored_volume(context, task, backup, status.volume)
 
 
 def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     """The job ends when the volume is detached (restores.py)."""
     outcome = f"restored from backup {_the_backup(status).name} on {task.work.target}"
+    original = context.records.volumes.get(VolumeId(_the_backup(status).volume_id))
+    if original is not None and any(plan.schedule for plan in original.backups):
+        outcome += f"; it does not inherit the backup schedule of {original.name}"
     context.records.put(msgspec.structs.replace(task, head=None, run=None, outcome=outcome))
 
 
@@ -192,17 +236,38 @@ def _change_plan(context: PlanningContext, task: BackupTask, **members: object) 
         put_plan(context, task.volume, msgspec.structs.replace(plan, **members))
 
 
+def _later_targets(context: PlanningContext, task: BackupTask) -> list[BackupTarget]:
+    targets = context.records.backup_targets
+    return [targets[each] for each in task.targets if each > task.work.target and each in targets]
+
+
 def _verified(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
-    _change_plan(context, task, damage="", verified_s=context.records.jobs[task.id].started_s)
-    about = context.records.jobs[task.id].about
-    end_task(context, task, f"the backups of {about} on {task.work.target} are intact")
+    note = task.note
+    if task.work.compare:
+        if not status.compared:
+            raise older_release(list(filter(None, [task.head])), "comparing a backup")
+        note += f"; {status.compared} on {task.work.target} matches its snapshot"
+    for target in _later_targets(context, task)[:1]:
+        release_source(context, task)
+        context.clear_job_timers(task.id)
+        work = msgspec.structs.replace(
+            task.work, target=target.name, access=target.access, device=0
+        )
+        context.records.put(
+            msgspec.structs.replace(task, work=work, head=None, run=None, runs=0, note=note)
+        )
+        return
+    about, targets = context.records.jobs[task.id].about, task.targets or (task.work.target,)
+    where = ", ".join(each for each in targets if each in context.records.backup_targets)
+    end_task(context, task, f"the backups of {about} on {where} are intact{note}")
 
 
 def _repaired(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
-    _change_plan(context, task, base=0)
+    for found in checked_repositories(task, status):
+        cleared = {} if status.message else {"damage": ""}
+        change_results(context, found.volume_id, task.work.target, base=0, **cleared)
     about = context.records.jobs[task.id].about
     if not status.message:
-        _change_plan(context, task, damage="")
         end_task(context, task, f"the backups of {about} on {task.work.target} are intact now")
         return
     message = (
@@ -216,8 +281,14 @@ def _repaired(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
 def _deleted(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     backup = _the_backup(status)
     owner = msgspec.structs.replace(task, volume=VolumeId(backup.volume_id))
-    if (plan := _plan(context, owner)) is not None and plan.last_backup == backup.name:
-        _change_plan(context, owner, base=0, last_backup="", last_success_s=0.0, added_bytes=0)
+    plan = results_of(context, owner.volume, task.work.target)
+    change = partial(change_results, context, owner.volume, plan.target)
+    if plan.mismatched == backup.name:
+        change(mismatch="", mismatched="")
+    if plan.last_backup == backup.name:
+        change(base=0, last_backup="", last_success_s=0.0, added_bytes=0)
+    for found in status.repositories or ():
+        record_contents(context, plan.target, found)
     message = f"backup {backup.name} is deleted from {task.work.target}"
     context.event(Severity.INFO, "backup-deleted", backup.volume_id, message)
     _record_pruning(context, owner, "prune_error", status.message)

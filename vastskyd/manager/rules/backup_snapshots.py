@@ -20,6 +20,7 @@ from vastskyd.manager.state.backups import (
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
+from vastskyd.manager.state.new_segments import extent_bytes
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.sector_sizes import sector_bytes
@@ -29,17 +30,27 @@ from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, StepKind
 from vastskyd.model.cluster.records import Severity, Volume, VolumeState
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.units import format_size
 
 _UPGRADE = "upgrade vastskyd there: `vastskyctl status` lists the releases"
 
 
 def start_backup(
-    context: PlanningContext, volume: Volume, target: BackupTarget, keep: Keep | None
+    context: PlanningContext,
+    volume: Volume,
+    target: BackupTarget,
+    keep: Keep | None,
+    *,
+    full: bool = False,
 ) -> Job:
     """Records the backup's snapshot, and starts its job. Raises ConflictError or NoSpaceError."""
     if (on := volume.user_attachment()) is not None and (error := older_head(context, on.head)):
         raise error
+    had_pool, note = volume.pool is not None, ""
     volume, pool = _with_pool(context, volume)
+    if not had_pool:
+        raw = format_size(extent_bytes(context, volume.growing))
+        note = f"volume {volume.name} now has a thin pool, for which {raw} were allocated on disks"
     pool = with_step(pool, StepKind.SNAPSHOT, pool.device)
     pool = msgspec.structs.replace(pool, backups=(*pool.backups, pool.last))
     context.records.put(msgspec.structs.replace(volume, pool=pool))
@@ -63,7 +74,14 @@ def start_backup(
         made_s=context.wall_s,
         keep=keep,
     )
-    return start_task(context, work, f"{volume.name}@{work.label}", volume.id)
+    return start_task(context, work, f"{volume.name}@{work.label}", volume.id, full=full, note=note)
+
+
+def no_base(volume: Volume, target: str) -> ConflictError:
+    return ConflictError(
+        f"volume {volume.name} has no snapshot of its last backup to {target}",
+        hint=f"create a backup first: `vastskyctl backup create {volume.name} --to {target}`",
+    )
 
 
 def older_head(context: PlanningContext, head: NodeId) -> ConflictError | None:

@@ -9,26 +9,39 @@ other tasks. Opening a target is short, and does not wait for other tasks.
 import msgspec
 
 from vastskyd.manager.rules.attachment import begin_attachment, is_interrupted
-from vastskyd.manager.rules.backup_results import fail_task, record_success, release_source
-from vastskyd.manager.rules.backup_snapshots import older_head
+from vastskyd.manager.rules.backup_results import CHECKS, fail_task, record_result, release_source
+from vastskyd.manager.rules.backup_snapshots import no_base, older_head
 from vastskyd.manager.rules.detached_repair import RepairCheck
 from vastskyd.manager.state.absences import awaits_storage_host
+from vastskyd.manager.state.backup_bases import is_incremental, legs_mark
+from vastskyd.manager.state.backup_times import lag_s
 from vastskyd.manager.state.backups import (
     RESTORE_STEPS,
     knows_backups,
     may_share_repository,
     pending_restore,
     plan_of,
+    reads_snapshot,
     repository_of,
+    results_of,
     run_status,
     tasks_of,
+    unprotected_successor,
     usable_heads,
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import has_metadata, pool_report
-from vastskyd.model.cluster.backups import BackupRun, BackupSource, BackupTask, Keep, Operation
+from vastskyd.manager.state.stores import store_of
+from vastskyd.model.cluster.backups import (
+    BackupRun,
+    BackupSource,
+    BackupTask,
+    Keep,
+    Operation,
+    Work,
+)
 from vastskyd.model.cluster.pools import Pool, PoolCondition, StepKind
 from vastskyd.model.cluster.records import AttachmentState, Volume, VolumeState
 from vastskyd.model.errors import (
@@ -37,7 +50,6 @@ from vastskyd.model.errors import (
     NoSpaceError,
     UnreachableError,
     VastskyError,
-    from_code,
 )
 from vastskyd.model.ids import NodeId
 
@@ -45,10 +57,8 @@ RUNS_MAX = 5
 START_TIMEOUT_S = 600.0
 SHUTDOWN_TIMEOUT_S = 120.0
 
-_WITH_DEVICE = (Operation.BACK_UP, Operation.RESTORE)
 # restic's shared lock suffices for these. The others lock the repository exclusively.
 _SHARING = (*RESTORE_STEPS, Operation.BACK_UP)
-_CHECKS = (Operation.VERIFY, Operation.MAINTAIN)
 _LEAVING = (AttachmentState.DETACHING, AttachmentState.UNFENCED)
 
 
@@ -65,7 +75,11 @@ def follow_backup_tasks(context: PlanningContext) -> None:
 
 def own_volume(context: PlanningContext, task: BackupTask) -> Volume | None:
     """Returns the volume whose devices the task needs."""
-    return context.records.volumes.get(task.volume) if task.work.operation in _WITH_DEVICE else None
+    return context.records.volumes.get(task.volume) if _needs_device(task.work) else None
+
+
+def _needs_device(work: Work) -> bool:
+    return work.operation is Operation.RESTORE or reads_snapshot(work)
 
 
 # --- the queue ----------------------------------------------------------------------------
@@ -77,14 +91,14 @@ def _active(context: PlanningContext) -> list[BackupTask]:
 
 
 def blocker(context: PlanningContext, task: BackupTask) -> BackupTask | None:
-    """Returns a task that needs the same repository first, or backs up the same volume."""
+    """Returns a task that needs the same repository first, or reads a snapshot of its volume."""
     operation = task.work.operation
     if operation is Operation.OPEN:
         return None
     if operation not in _SHARING and (restore := pending_restore(context, task)):
         return restore
     for other in _active(context):
-        if operation is other.work.operation is Operation.BACK_UP and other.volume == task.volume:
+        if reads_snapshot(task.work) and reads_snapshot(other.work) and other.volume == task.volume:
             return other
         can_share = operation in _SHARING and other.work.operation in _SHARING
         if not can_share and may_share_repository(context, task, other):
@@ -137,8 +151,17 @@ def _assign(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
     volume, work = own_volume(context, task), task.work
     if volume is None or work.volume is None:
         return
-    if work.operation is Operation.BACK_UP:
-        source = BackupSource(device=work.device, size_bytes=work.volume.size_bytes, head=head)
+    size_bytes = work.volume.size_bytes
+    if work.compare:  # a backup may have replaced the base while the task was queued
+        plan = results_of(context, volume.id, work.target)
+        if not plan.base:
+            fail_task(context, task, no_base(volume, work.target))
+            return
+        work = msgspec.structs.replace(work, device=plan.base)
+        size_bytes = plan.size_bytes or volume.size_bytes
+        context.records.put(msgspec.structs.replace(task, head=head, work=work))
+    if reads_snapshot(work):
+        source = BackupSource(device=work.device, size_bytes=size_bytes, head=head)
         context.records.put(msgspec.structs.replace(volume, backup_source=source))
     elif volume.attachment is None:
         begin_attachment(context, volume, head)
@@ -156,10 +179,12 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
         fail_task(context, task, error)
     elif task.head is None:
         return
+    elif _has_target_moved(context, task):
+        _requeue(context, msgspec.structs.replace(task, runs=0))
     elif status is not None and status.ended and not status.error_code:
         if not awaits_hosts(context, task):
-            record_success(context, task, status)
-    elif task.work.operation in _CHECKS and pending_restore(context, task):
+            record_result(context, task, status)
+    elif task.work.operation in CHECKS and pending_restore(context, task):
         _requeue(context, msgspec.structs.replace(task, runs=0))
     elif _is_interrupted(context, task, task.head):
         _requeue(context, task)
@@ -168,8 +193,14 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
     elif status is not None and status.error_code == CancelledError.code:
         _await_shutdown(context, task, task.head)
     elif status is not None and status.ended:
-        message = f"on {task.head}: {status.message}"
-        fail_task(context, task, from_code(status.error_code, message, status.hint))
+        record_result(context, task, status)
+
+
+def _has_target_moved(context: PlanningContext, task: BackupTask) -> bool:
+    """Returns whether the run's result would describe the target's former location."""
+    if task.run is None or task.work.operation not in (*CHECKS, Operation.BACK_UP):
+        return False
+    return task.run.work.access.url != context.records.backup_targets[task.work.target].access.url
 
 
 def awaits_hosts(context: PlanningContext, task: BackupTask) -> bool:
@@ -189,14 +220,14 @@ def _await_shutdown(context: PlanningContext, task: BackupTask, head: NodeId) ->
 def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None:
     """Returns why the task can never complete."""
     operation, volume = task.work.operation, own_volume(context, task)
-    if volume is None and operation in _WITH_DEVICE:
+    if volume is None and _needs_device(task.work):
         name = context.records.jobs[task.id].about.partition("@")[0]
         return ConflictError(f"volume {name} was deleted")
     on = None if volume is None else volume.user_attachment()
     needed = on.head if on is not None and operation is Operation.RESTORE else task.wanted_head
     if needed is not None and (needed not in context.records.nodes or context.is_dead(needed)):
         return UnreachableError(f"{needed} is unreachable", hint="try again on another head")
-    if volume is None or operation is not Operation.BACK_UP:
+    if volume is None or not task.work.device:
         return None
     if volume.pool is None or task.work.device not in volume.pool.backups:
         return ConflictError(
@@ -266,10 +297,8 @@ def _start_run(context: PlanningContext, task: BackupTask, head: NodeId) -> None
             )
             fail_task(context, task, error)
         return
-    if volume is not None and (plan := plan_of(volume, work.target)) is not None:
-        work = msgspec.structs.replace(work, base=plan.base)
-    if volume is not None and work.keep is not None:
-        work = msgspec.structs.replace(work, keep=_retention(context, task, volume))
+    if volume is not None and work.operation is Operation.BACK_UP:
+        task, work = _prepare_backup(context, task, volume)
     target = context.records.backup_targets.get(work.target)
     if target is not None and work.operation is not Operation.OPEN:
         work = msgspec.structs.replace(work, access=target.access)  # it may have been replaced
@@ -283,11 +312,31 @@ def _start_run(context: PlanningContext, task: BackupTask, head: NodeId) -> None
     )
 
 
+def _prepare_backup(
+    context: PlanningContext, task: BackupTask, volume: Volume
+) -> tuple[BackupTask, Work]:
+    """Selects the base and the retention of a run."""
+    plan = results_of(context, volume.id, task.work.target)
+    is_full = task.full or not is_incremental(volume, plan, context.wall_s)
+    if not task.runs:  # a later run may only find what this one has stored
+        task = msgspec.structs.replace(task, full=is_full, legs=legs_mark(volume.segments))
+    work = msgspec.structs.replace(task.work, base=0 if is_full else plan.base)
+    if work.keep is not None:
+        work = msgspec.structs.replace(work, keep=_retention(context, task, volume))
+    store = store_of(context.records, volume)
+    index = None if store is None else results_of(context, store.id, plan.target).schedule
+    if index is not None and plan.schedule is not None:
+        work = msgspec.structs.replace(work, lag_s=lag_s(index, plan.schedule, context.wall_s))
+    return task, work
+
+
 def _retention(context: PlanningContext, task: BackupTask, volume: Volume) -> Keep:
     """Returns the schedule's current retention. Nothing expires while a restore may need it, or
     while it may be the last backup without damage."""
     plan = plan_of(volume, task.work.target)
-    if plan is None or plan.schedule is None or plan.damage:
+    if plan is None or plan.schedule is None or plan.damage or plan.mismatch:
+        return Keep()
+    if unprotected_successor(context, volume, plan):
         return Keep()
     for other in context.records.backup_tasks.values():
         target, source = repository_of(context, other)

@@ -1,5 +1,6 @@
 """Deletes the records of detached volumes."""
 
+from vastskyd.manager.state.backups import retain
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.cluster.records import Severity, Volume
@@ -52,4 +53,6 @@ def drop_volume(context: PlanningContext, volume: Volume) -> None:
     for segment in volume.stored_segments():
         for leg in segment.all_legs():
             context.release_extent(leg.extent)
+    for plan in volume.backups:
+        retain(context, volume.id, plan)
     context.records.delete(volume)

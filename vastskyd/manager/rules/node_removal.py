@@ -48,6 +48,9 @@ def remove(context: PlanningContext, node: Node) -> None:
         attachment = volume.attachment
         if attachment is not None and attachment.mending and attachment.head == node.id:
             finish_detach(context, volume, attachment)
+    for target in list(context.records.backup_targets.values()):
+        if target.head == node.id:
+            context.records.put(msgspec.structs.replace(target, head=NodeId("")))
     context.records.delete(node)
     context.event(Severity.INFO, "node-removed", node.id, f"node {node.id} is removed")
 

@@ -9,6 +9,7 @@ from collections.abc import Collection
 import msgspec
 
 from vastskyd.manager.rules.redundancy import Rebuilds, admitted_rebuilds, disks_of
+from vastskyd.manager.state.backup_bases import require_full_backups
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -211,6 +212,8 @@ def _follow(
         _abort(context, volume, scrub, ConflictError(why))
         return
     status = _scrub_status(context, volume)
+    if status is not None and (status.repaired_bytes or status.undecided_bytes):
+        volume = require_full_backups(context, volume)
     if status is not None and status.state is ScrubState.DONE:
         _record(context, volume, scrub, status)
     elif status is not None and status.state is ScrubState.FAILED:
@@ -310,6 +313,9 @@ def _next_segment(context: PlanningContext, volume: Volume, scrub: Scrub) -> Non
 
 def _finish(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
     text = _conclusion(volume, scrub)
+    if scrub.repaired_bytes and volume.backups:
+        check = f"vastskyctl backup verify {volume.name} --compare"
+        text += f"; existing backups may have the wrong data: run `{check}`"
     result = ScrubResult(
         ended_s=context.wall_s,
         checked_bytes=scrub.checked_bytes,
@@ -335,6 +341,7 @@ def cancel_scrub(context: PlanningContext, volume: Volume, scrub: Scrub, why: st
 
 
 def _abort(context: PlanningContext, volume: Volume, scrub: Scrub, error: VastskyError) -> None:
+    volume = require_full_backups(context, volume)  # its last repairs may not have been reported
     context.records.put(msgspec.structs.replace(volume, scrub=None, scrub_failed_s=context.wall_s))
     done = f"; {format_size(scrub.checked_bytes)} were compared" if scrub.checked_bytes else ""
     for job in context.running_jobs(JobKind.SCRUB, subject=volume.id):

@@ -39,6 +39,14 @@ def next_time_s(schedule: BackupSchedule, wall_s: float) -> float:
     return time_s
 
 
+def lag_s(index: BackupSchedule, follower: BackupSchedule, wall_s: float) -> float:
+    """Returns how long after a store's index a set is backed up; 0 if it is too late to match.
+    Retention must count both backups in one period, even if midnight is between them."""
+    index_s = next_time_s(index, wall_s)
+    after_s = next_time_s(follower, index_s - 1) - index_s
+    return after_s if after_s <= HOUR_S else 0.0
+
+
 def next_attempt_s(plan: BackupPlan, wall_s: float) -> float:
     """Returns when the next scheduled backup or retry may start; 0 without a schedule."""
     if plan.schedule is None:

@@ -6,7 +6,15 @@ import msgspec
 
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.backups import BackupPlan, BackupTarget, BackupTask, Operation, Work
+from vastskyd.model.cluster.backups import (
+    REPOSITORIES_MAX,
+    BackupPlan,
+    BackupTarget,
+    BackupTask,
+    Operation,
+    RetainedBackups,
+    Work,
+)
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.errors import InvalidError, NotFoundError
@@ -23,6 +31,7 @@ JOB_KINDS = {
     Operation.MAINTAIN: JobKind.PRUNE,
 }
 RESTORE_STEPS = (Operation.FIND, Operation.RESTORE)
+_RETAINED_TEXT_MAX = 300
 
 
 def has_readers(volume: Volume) -> bool:
@@ -44,7 +53,80 @@ def put_plan(context: PlanningContext, volume_id: VolumeId, plan: BackupPlan) ->
     plans = [each for each in volume.backups if each.target != plan.target]
     if plan != BackupPlan(target=plan.target):
         plans = sorted((*plans, plan), key=lambda each: each.target)
+        retain(context, volume_id, BackupPlan(target=plan.target))
     context.records.put(msgspec.structs.replace(volume, backups=tuple(plans)))
+
+
+def names_of(plan: BackupPlan) -> tuple[str, ...]:
+    """Returns the volume's names in its backups. Release 0.4.0 recorded only the last one."""
+    return plan.names or tuple(filter(None, [plan.last_backup.partition("@")[0]]))
+
+
+def retain(context: PlanningContext, volume: VolumeId, plan: BackupPlan) -> None:
+    """Records in the target what a former plan says about existing backups. Beyond the limit, the
+    oldest undamaged ones are forgotten."""
+    if (target := context.records.backup_targets.get(plan.target)) is None:
+        return
+    retained = [each for each in target.retained if each.volume != volume]
+    if names := names_of(plan):
+        results = BackupPlan(
+            target=plan.target, names=names, last_backup=plan.last_backup,
+            last_success_s=plan.last_success_s, verified_s=plan.verified_s,
+            damage=plan.damage[:_RETAINED_TEXT_MAX], mismatch=plan.mismatch,
+            mismatched=plan.mismatched,
+        )  # fmt: skip
+        retained.append(RetainedBackups(volume=volume, results=results))
+    if len(retained) > REPOSITORIES_MAX:
+        retained.remove(min(retained, key=lambda each: bool(each.results.damage)))
+    context.records.put(msgspec.structs.replace(target, retained=tuple(retained)))
+
+
+def results_of(context: PlanningContext, volume_id: str, target: str) -> BackupPlan:
+    """Returns the volume's plan, or the results that the target retains, or an empty plan."""
+    volume = context.records.volumes.get(VolumeId(volume_id))
+    if volume is not None and (plan := plan_of(volume, target)) is not None:
+        return plan
+    known = context.records.backup_targets.get(target)
+    found = (e.results for e in (known.retained if known else ()) if e.volume == volume_id)
+    return next(found, BackupPlan(target=target))
+
+
+def change_results(
+    context: PlanningContext, volume_id: str, target: str, **members: object
+) -> None:
+    results = msgspec.structs.replace(results_of(context, volume_id, target), **members)
+    volume = context.records.volumes.get(VolumeId(volume_id))
+    has_plan = volume is not None and plan_of(volume, target) is not None
+    (put_plan if has_plan else retain)(context, VolumeId(volume_id), results)
+
+
+def all_results(context: PlanningContext) -> Iterator[tuple[VolumeId, BackupPlan]]:
+    for volume in volumes_with_plans(context):
+        yield from ((volume.id, plan) for plan in volume.backups)
+    for target in context.records.backup_targets.values():
+        yield from ((each.volume, each.results) for each in target.retained)
+
+
+def namesakes(context: PlanningContext, volume: Volume, plan: BackupPlan) -> list[Volume]:
+    """Returns the other volumes that now have a name under which this one was backed up."""
+    found = map(context.records.volume_named, names_of(plan))
+    return [each for each in found if each is not None and each.id != volume.id]
+
+
+def unprotected_successor(
+    context: PlanningContext, volume: Volume, plan: BackupPlan
+) -> Volume | None:
+    """Returns a volume without backups that has taken this one's name since its schedule was set.
+    The schedule was probably meant for it, and would expire the only backups of its data."""
+    for other in namesakes(context, volume, plan):
+        is_protected = any(each.last_backup for each in other.backups)
+        if plan.schedule and other.id not in plan.schedule.namesakes and not is_protected:
+            return other
+    return None
+
+
+def reads_snapshot(work: Work) -> bool:
+    return work.operation is Operation.BACK_UP or work.compare
 
 
 def volumes_with_plans(context: PlanningContext) -> Iterator[Volume]:
@@ -76,7 +158,20 @@ def may_share_repository(context: PlanningContext, one: BackupTask, other: Backu
     other_target, other_volume = repository_of(context, other)
     is_copying = Operation.RESTORE in (one.work.operation, other.work.operation)
     is_unknown = not (is_volume_id(volume) and is_volume_id(other_volume))
-    return target == other_target and (volume == other_volume or (is_copying and is_unknown))
+    return target == other_target and (
+        volume == other_volume
+        or (is_copying and is_unknown)
+        or _selects(context, one, other_volume)
+        or _selects(context, other, volume)
+    )
+
+
+def _selects(context: PlanningContext, task: BackupTask, volume: str) -> bool:
+    """Returns whether the task uses the volume's repository because of a former name."""
+    name = task.work.selector.partition("@")[0]
+    return bool(name) and (
+        volume == task.volume or name in names_of(results_of(context, volume, task.work.target))
+    )
 
 
 def pending_restore(context: PlanningContext, task: BackupTask) -> BackupTask | None:
@@ -94,9 +189,9 @@ def start_task(
     about: str,
     volume: VolumeId | None = None,
     wanted_head: NodeId | None = None,
-    copies: int = 0,
+    **members: object,
 ) -> Job:
-    """Starts a job, and queues its work."""
+    """Starts a job, and queues its work. `members` are those of its task."""
     subject = volume or context.records.the_cluster().id
     job = context.start_job(JOB_KINDS[work.operation], subject, about)
     task = BackupTask(
@@ -105,9 +200,8 @@ def start_task(
         work=work,
         volume=volume or VolumeId(""),
         wanted_head=wanted_head,
-        copies=copies,
     )
-    context.records.put(task)
+    context.records.put(msgspec.structs.replace(task, **members))
     return job
 
 

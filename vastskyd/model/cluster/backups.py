@@ -1,8 +1,9 @@
 """Defines the manager's records of backup targets, schedules and the work of backup jobs."""
 
 import re
+from collections.abc import Mapping
 from enum import StrEnum
-from typing import Final
+from typing import ClassVar, Final
 
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.errors import InvalidError
@@ -14,6 +15,10 @@ SNAPSHOT_PREFIX: Final = ".backup-"
 
 RESTORE_PREFIX: Final = ".restore-"
 """With the volume's id, the name of its device during a restore. udev does not probe it."""
+
+REPOSITORIES_MAX: Final = 1000
+"""How many repositories a run reports, and a target's record describes."""
+NAMES_MAX: Final = 8
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
@@ -44,14 +49,11 @@ def backup_selector(text: str, *, label: bool | None = None) -> str:
     return text
 
 
-class BackupTarget(SparseRecord):
-    """A place for backups. It is recorded only after a head has opened its catalog."""
-
-    name: str
-    access: BackupAccess
-    head: NodeId
-    """The head that opened it."""
-    created_s: PointInTime
+def lost_head_note(target: str, folder: str) -> str:
+    return (
+        f"the head of backup target {target} was removed: mount its folder on another head, and run"
+        f" `vastskyctl backup target add {target} {folder} --replace --head HEAD`"
+    )
 
 
 class Keep(SparseRecord):
@@ -68,6 +70,8 @@ class Keep(SparseRecord):
 class BackupSchedule(SparseRecord):
     """Backups are due at `first_s` plus multiples of `every_s`, counted in local time."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"full_every_s": 3, "namesakes": 3}
+
     every_s: Duration
     first_s: PointInTime
     due_s: PointInTime
@@ -75,10 +79,23 @@ class BackupSchedule(SparseRecord):
     at: str = ""
     time_zone: str = ""
     keep: Keep = Keep()
+    full_every_s: Duration = 0.0
+    """The interval between full reads; 0 for the default."""
+    namesakes: tuple[VolumeId, ...] = ()
+    """The volumes that had a former name of this one when the schedule was set."""
 
 
 class BackupPlan(SparseRecord):
     """The schedule and the last results of a volume's backups to one target."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "names": 3,
+        "size_bytes": 3,
+        "legs": 3,
+        "full_s": 3,
+        "mismatch": 3,
+        "mismatched": 3,
+    }
 
     target: str
     schedule: BackupSchedule | None = None
@@ -101,6 +118,39 @@ class BackupPlan(SparseRecord):
     """Why the last scheduled backup did not remove the expired ones."""
     prune_error: str = ""
     """Why unused space was not freed the last time."""
+    names: tuple[str, ...] = ()
+    """The volume's names in its backups, the latest last."""
+    size_bytes: int = 0
+    """The size of `base`; 0 if it is not known."""
+    legs: str = ""
+    """Identifies the legs that the last backup was read from; empty if data may have changed on
+    them without a write (manager/state/backup_bases.py)."""
+    full_s: PointInTime = 0.0
+    """When a backup last read all data."""
+    mismatch: str = ""
+    """The difference that the last comparison found."""
+    mismatched: str = ""
+    """The last backup that differed from its snapshot."""
+
+
+class RetainedBackups(SparseRecord):
+    """The last results for a volume that has backups on a target, but no plan."""
+
+    volume: VolumeId
+    results: BackupPlan
+
+
+class BackupTarget(SparseRecord):
+    """A place for backups. It is recorded only after a head has opened its catalog."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"retained": 3}
+
+    name: str
+    access: BackupAccess
+    head: NodeId
+    """The head that opened it; empty after its removal."""
+    created_s: PointInTime
+    retained: tuple[RetainedBackups, ...] = ()
 
 
 class BackupSource(SparseRecord):
@@ -160,6 +210,8 @@ class UnreadableVolume(Record):
 class Work(SparseRecord):
     """An operation and its arguments. Repeating it after an interruption is harmless."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"compare": 3, "lag_s": 3}
+
     operation: Operation
     target: str
     access: BackupAccess
@@ -182,6 +234,10 @@ class Work(SparseRecord):
     limit: int = 0
     existing: bool = False
     """Opening the target must not create a catalog."""
+    compare: bool = False
+    """A verification also compares `device` with its backup."""
+    lag_s: Duration = 0.0
+    """The periods of the retention begin this much later."""
 
 
 class BackupRun(SparseRecord):
@@ -195,6 +251,8 @@ class BackupRun(SparseRecord):
 
 class BackupTask(SparseRecord):
     """The state of a running job that works on a target. It is deleted when the job ends."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"legs": 3, "full": 3, "targets": 3, "note": 3}
 
     id: JobId
     number: int
@@ -215,3 +273,11 @@ class BackupTask(SparseRecord):
     """The number of copies requested for a restored volume."""
     outcome: str = ""
     """The message of a restore that has written all data, while its volume is being detached."""
+    legs: str = ""
+    """What becomes `BackupPlan.legs`."""
+    full: bool = False
+    """Every run of the backup reads all data."""
+    targets: tuple[str, ...] = ()
+    """All targets of a verification, in order."""
+    note: str = ""
+    """A remark for the job's result."""

@@ -1,8 +1,15 @@
 """Defines the backup work in a head's desired state, and what the head reports of it."""
 
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import ClassVar, Final, Self
 
-from vastskyd.model.cluster.backups import BackedUpVolume, BackupRun, UnreadableVolume, Work
+from vastskyd.model.cluster.backups import (
+    NAMES_MAX,
+    BackedUpVolume,
+    BackupRun,
+    UnreadableVolume,
+    Work,
+)
 from vastskyd.model.record import PointInTime, SparseRecord
 
 # The files by which vastskyd and the program of a run communicate, in JSON.
@@ -45,8 +52,33 @@ class FoundBackup(SparseRecord):
         return f"{self.volume}@{self.label}"
 
 
+class RepositoryStatus(SparseRecord):
+    """What a run has found of one volume's backups."""
+
+    volume_id: str
+    names: tuple[str, ...] = ()
+    """The volume's names in its backups, the latest last; empty if it has no backups."""
+    last_backup: str = ""
+    """Also empty if the backups were not listed."""
+    made_s: PointInTime = 0.0
+    verified: bool = False
+    damage: str = ""
+
+    @classmethod
+    def of(cls, volume_id: str, oldest_first: Sequence[FoundBackup]) -> Self:
+        if not oldest_first:
+            return cls(volume_id=volume_id)
+        last = oldest_first[-1]
+        names = tuple(dict.fromkeys(each.volume for each in reversed(oldest_first)))[:NAMES_MAX]
+        return cls(
+            volume_id=volume_id, names=names[::-1], last_backup=last.name, made_s=last.made_s
+        )
+
+
 class RunStatus(SparseRecord):
     """The progress or the result of a run."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"repositories": 3, "compared": 3}
 
     id: str
     started: bool = True
@@ -66,6 +98,10 @@ class RunStatus(SparseRecord):
     """The token of a listing's next page."""
     volume: BackedUpVolume | None = None
     """The volume of the backup that was found."""
+    repositories: tuple[RepositoryStatus, ...] | None = None
+    """Those that were opened, checked or deleted from. Release 0.4.0 reports none."""
+    compared: str = ""
+    """The backup that was compared with its snapshot. An error is then a difference."""
 
 
 class BackupsReportedState(SparseRecord):

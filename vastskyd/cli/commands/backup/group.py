@@ -63,12 +63,14 @@ backup.add_command(extract)
 @backup.command()
 @volumes_argument()
 @to_option
+@option("--full", field=requests.CreateBackup.full, is_flag=True)
 @change_options
 @no_wait_option
 @json_option
 def create(
     volumes: tuple[str, ...],
     target: str | None,
+    full: bool,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
@@ -76,7 +78,9 @@ def create(
     """Back up one or more volumes now.
 
     The volumes may be in use or detached. After the first backup to a target, only changed blocks
-    are read, but each backup can be restored and deleted independently of the others.
+    are read, but each backup can be restored and deleted independently of the others. Like
+    a first snapshot, the first backup converts a volume to a thin pool, and permanently allocates
+    up to an eighth of its size.
 
     \b
     Examples:
@@ -88,7 +92,9 @@ def create(
     The volume's head reads a snapshot, which it keeps as the base of the next backup. A head runs
     one backup at a time. After Ctrl-C the job continues; `job cancel` stops it.
     """
-    changes = {name: requests.CreateBackup(volume=name, target=target or "") for name in volumes}
+    changes = {
+        name: requests.CreateBackup(volume=name, target=target or "", full=full) for name in volumes
+    }
     with connect() as client:
         start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)
 
@@ -138,27 +144,41 @@ def _ask_backups(client: "Client", volume: str, target: str) -> views.VolumeBack
 def status(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
     """Show the backup schedules and the last results, without contacting the targets.
 
+    The state `retained` marks the backups of a volume that was deleted, is no longer backed up to
+    the target, or belongs to another cluster.
+
     \b
     Example:
       vastskyctl backup status
 
-    With --json: VolumeList, of the volumes that have backups or are named.
+    With --json: BackupOverview, of the volumes that have backups or are named.
     """
     with connect() as client:
         ask = partial(_ask_volumes, client, volumes)
         print_answer(ask, print_statuses, as_json=as_json, watch=watch)
 
 
-def _ask_volumes(client: "Client", names: tuple[str, ...]) -> views.VolumeList:
-    if names:
-        return views.VolumeList(volumes=tuple(dict.fromkeys(ask_volume(client, n) for n in names)))
-    return client.ask(requests.ListVolumes(with_backups=True), views.VolumeList)
+def _ask_volumes(client: "Client", names: tuple[str, ...]) -> views.BackupOverview:
+    retained = [each for target in ask_targets(client).targets for each in target.retained]
+    if not names:
+        found = client.ask(requests.ListVolumes(with_backups=True), views.VolumeList)
+        return views.BackupOverview(volumes=found.volumes, retained=tuple(retained))
+    volumes = []
+    for name in names:
+        try:
+            volumes.append(ask_volume(client, name))
+        except NotFoundError:
+            if not any(name in (each.volume, each.volume_id) for each in retained):
+                raise
+    named = (each for each in retained if each.volume in names or each.volume_id in names)
+    return views.BackupOverview(volumes=tuple(dict.fromkeys(volumes)), retained=tuple(named))
 
 
 @backup.command()
 @volumes_argument()
-@target_option("--from", "the volume's or the cluster's only target")
+@target_option("--from", "all that have backups of the volume")
 @option("--repair", field=requests.VerifyBackups.repair, is_flag=True)
+@option("--compare", field=requests.VerifyBackups.compare, is_flag=True)
 @change_options
 @no_wait_option
 @json_option
@@ -166,23 +186,28 @@ def verify(
     volumes: tuple[str, ...],
     target: str | None,
     repair: bool,
+    compare: bool,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
 ) -> None:
     """Read all backups of one or more volumes, and check them for damage.
 
-    VOLUME is a name or an id, and need not exist in this cluster.
+    VOLUME is a name or an id, and need not exist in this cluster. A name also selects the
+    backups of volumes that had it earlier.
 
     \b
     Examples:
       vastskyctl backup verify data
+      vastskyctl backup verify data --compare
       vastskyctl backup verify data --from nas --repair
 
     With --json: Job; JobList for several volumes.
     """
     changes = {
-        name: requests.VerifyBackups(volume=name, target=target or "", repair=repair)
+        name: requests.VerifyBackups(
+            volume=name, target=target or "", repair=repair, compare=compare
+        )
         for name in volumes
     }
     with connect() as client:
@@ -288,7 +313,8 @@ def _validated(client: "Client", changes: Changes, target: str | None) -> Batch:
         used = []
         with suppress(NotFoundError):
             used = [each.target for each in ask_volume(client, volume).backups]
-        if used and not time:
+        retained = (each for known in ask_targets(client).targets for each in known.retained)
+        if not time and (used or any(volume in (e.volume, e.volume_id) for e in retained)):
             return
         found = listed(volume, target or (used[0] if len(used) == 1 else ""))
         if found.unreadable or any(each.name.endswith(at + time) for each in found.backups):

@@ -51,6 +51,8 @@ def _keep_options(command: F) -> F:
 @option("--time-zone", metavar="ZONE", help="The time zone of --at, such as Europe/Berlin.",
         default_text="this host's")  # fmt: skip
 @_keep_options
+@option("--full-every", "full_every_s", field=requests.SetBackupSchedule.full_every_s,
+        metavar="TIME", callback=optional_duration_s)  # fmt: skip
 @option("--off", is_flag=True,
         help="Remove the schedule, clear the last result and free the base snapshot.")  # fmt: skip
 @change_options
@@ -78,6 +80,8 @@ def schedule(
     With --json: VolumeView.
     """
     given: dict[str, Any] = {name: each for name, each in settings.items() if each is not None}
+    if given.get("full_every_s") == 0:
+        raise click.UsageError("--full-every takes 5m to 366d")
     if off and given:
         raise click.UsageError("--off cannot be combined with settings")
     if not (off or given):

@@ -2,6 +2,7 @@
 
 import os
 import time
+from contextlib import suppress
 
 import click
 
@@ -10,9 +11,11 @@ from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_settings
 from vastskyd.cli.options import RequestOptions, change_options, json_option, not_empty
+from vastskyd.cli.output.text import say
 from vastskyd.cli.simulation import is_simulated
 from vastskyd.model.api import requests
 from vastskyd.model.device_names import volume_device
+from vastskyd.model.errors import VastskyError
 
 _DEVICE_S = 10.0
 _PAUSE_S = 0.05
@@ -42,6 +45,12 @@ def rename(name: str, new: str, options: RequestOptions, as_json: bool) -> None:
             client, {"name": request}, f"renamed volume {name} to {new}", as_json=as_json,
             view=lambda: ask_volume(client, new),
         )  # fmt: skip
+        with suppress(VastskyError):  # the volume is renamed all the same
+            if not options.dry_run and any(b.every_s for b in ask_volume(client, new).backups):
+                say(
+                    f"its backup schedule follows it, and also expires the backups {name}@TIME; to"
+                    f" keep them: `vastskyctl backup schedule {new} --off`", err=True,
+                )  # fmt: skip
     if was_here and not options.dry_run:
         _wait_for_device(new)
 

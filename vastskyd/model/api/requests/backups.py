@@ -1,5 +1,8 @@
 """Defines the requests about backup targets, backups and their schedules."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.api.requests.base import ChangeRequest, Paged
 from vastskyd.model.backup_access import BackupCredentials
 from vastskyd.model.record import Duration
@@ -41,14 +44,20 @@ class ListBackupTargets(Paged):
 class CreateBackup(ChangeRequest):
     """Backs up a volume, which may be in use or detached."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"full": 3}
+
     volume: str
     target: str = ""
     """The target's name. API: Empty for the volume's or the cluster's only target."""
+    full: bool = False
+    """Read all data, not only the changed blocks. Only new data is stored."""
 
 
 class SetBackupSchedule(ChangeRequest):
     """Sets a volume's backup schedule for one target. Retention applies only to scheduled backups,
     and keeps all of them if no `keep` option is set."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"full_every_s": 3}
 
     volume: str
     every_s: Duration
@@ -72,6 +81,9 @@ class SetBackupSchedule(ChangeRequest):
     """Keep the last backup of this many months."""
     keep_yearly: int = 0
     """Keep the last backup of this many years."""
+    full_every_s: Duration = 0.0
+    """The interval after which a backup reads all data again, from 5 minutes to a year. It is
+    initially 30 days. API: In seconds; 0 leaves it unchanged."""
 
 
 class ListBackups(Paged):
@@ -86,12 +98,16 @@ class ListBackups(Paged):
 class VerifyBackups(ChangeRequest):
     """Reads all backups of a volume from a target, and checks them."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"compare": 3}
+
     volume: str
     """The volume's name or id. The volume need not exist any more."""
     target: str = ""
-    """The target's name. API: Empty for the volume's or the cluster's only target."""
+    """The target's name. API: Empty for all that are known to have backups of the volume."""
     repair: bool = False
     """Remove damaged data from the target, so that the next backup stores it again."""
+    compare: bool = False
+    """Also compare the latest backup with the volume's snapshot from which it was created."""
 
 
 class RestoreBackup(ChangeRequest):

@@ -8,6 +8,7 @@ from vastskyd.model.api.views.backups import (
     BackupStatus,
     BackupTargetList,
     BackupTargetView,
+    RetainedBackupsView,
     VolumeBackup,
     VolumeBackupList,
 )
@@ -58,6 +59,7 @@ from vastskyd.model.api.views.stores import (
     StoreView,
 )
 from vastskyd.model.api.views.volumes import (
+    BackupOverview,
     ChangedRange,
     ChangeList,
     LegView,
@@ -76,9 +78,11 @@ from vastskyd.model.api.views.volumes import (
 
 __all__ = [
     "RebalancePlan",
+    "BackupOverview",
     "BackupStatus",
     "BackupTargetList",
     "BackupTargetView",
+    "RetainedBackupsView",
     "ChangeList",
     "ChangedRange",
     "ClusterStatus",

@@ -1,24 +1,50 @@
 """Defines the views of backup targets, of the backups on them, and of a volume's backup status."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.record import Duration, PointInTime, Record
 
 
+class RetainedBackupsView(Record):
+    """The backups of a volume that was deleted, is no longer backed up, or is another cluster's."""
+
+    target: str
+    """The target's name."""
+    volume: str
+    """The volume's current name, or else its name in the last backup."""
+    volume_id: str
+    """The volume's id."""
+    last_backup: str
+    """The name of the last backup; empty if it is not known."""
+    last_success_s: PointInTime
+    """The time of that backup's contents; 0 if it is not known."""
+    verified_s: PointInTime
+    """When all backups were last verified in full; 0 if never."""
+    damage: str
+    """The damage that a check has found; empty if there is none."""
+
+
 class BackupTargetView(Record):
     """A backup target, without its credentials."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"retained": 3}
 
     name: str
     """The target's name in this cluster."""
     url: str
     """The target's folder or URL."""
     head: str
-    """The head that opened the target when it was added."""
+    """The head that opened the target when it was added; empty if it was removed."""
     created_s: PointInTime
     """When the target was added."""
     volume_count: int
     """The number of volumes that have a schedule or a backup result for this target."""
     volumes: tuple[str, ...]
     """The names of the first 100 of these volumes."""
+    retained: tuple[RetainedBackupsView, ...] = ()
+    """The backups of other volumes, for at most 1000 volumes."""
 
 
 class BackupTargetList(Record):
@@ -69,6 +95,8 @@ class VolumeBackupList(Record):
 class BackupStatus(Record):
     """The schedule and the last results of a volume's backups to one target."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"full_every_s": 3, "last_full_s": 3}
+
     target: str
     """The target's name."""
     every_s: Duration = 0.0
@@ -102,7 +130,7 @@ class BackupStatus(Record):
     added_bytes: int = 0
     """How much that backup added to the target."""
     incremental: bool = False
-    """Whether a base snapshot exists, so that the next backup reads only changed blocks."""
+    """Whether the next backup will read only changed blocks."""
     failures: int = 0
     """How many backups have failed since the last complete one."""
     failed_s: PointInTime = 0.0
@@ -115,3 +143,7 @@ class BackupStatus(Record):
     """The damage that a check has found; empty if there is none."""
     prune_error: str = ""
     """Why expired backups were not removed or their space was not freed; empty if they were."""
+    full_every_s: Duration = 0.0
+    """The interval after which a backup reads all data again."""
+    last_full_s: PointInTime = 0.0
+    """When a backup last read all data; 0 if it is not known."""

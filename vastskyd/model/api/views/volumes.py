@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from vastskyd.model.api.views.backups import BackupStatus
+from vastskyd.model.api.views.backups import BackupStatus, RetainedBackupsView
 from vastskyd.model.cluster.records import (
     AttachmentState,
     CacheMode,
@@ -340,6 +340,13 @@ class VolumeList(Record):
     """The volumes."""
     next: str = ""
     """The token of the next page; empty after the last one, and always with `--json`."""
+
+
+class BackupOverview(VolumeList):
+    """The backup status of existing volumes, and the other backups on the targets."""
+
+    retained: tuple[RetainedBackupsView, ...] = ()
+    """The backups that are not described in `volumes`."""
 
 
 class VolumeCounts(Record):

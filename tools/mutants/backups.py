@@ -1,0 +1,52 @@
+"""A listed backup has the volume's data, and its verification can fail."""
+
+from tools.mutants.mutant import mutant
+
+_CONTENTS = "tests/sim/test_backup_contents.py"
+_COVERAGE = "tests/sim/test_backup_coverage.py"
+_TASKS = "vastskyd/manager/rules/backup_tasks.py"
+
+MUTANTS = (
+    mutant(
+        "backup-ignores-repair",
+        "later backups inherit data that a scrub has repaired",
+        "vastskyd/manager/rules/scrub.py",
+        ("(status.repaired_bytes or status.undecided_bytes)", "False"),
+        f"{_CONTENTS}::test_backup_after_a_repair_has_the_repaired_data",
+    ),
+    mutant(
+        "backup-ignores-replaced-leg",
+        "later backups inherit the data of a corrupt leg that was replaced",
+        "vastskyd/manager/state/backup_bases.py",
+        ("return plan.legs == ", "return True or "),
+        f"{_CONTENTS}::test_causes_of_a_full_read[replaced-leg]",
+    ),
+    mutant(
+        "backup-comparison-unconfirmed",
+        "a comparison that an older head has skipped succeeds",
+        "vastskyd/manager/rules/backup_results.py",
+        ("if not status.compared:", "if False:"),
+        f"{_CONTENTS}::test_comparison_fails_on_a_head_that_ignores_it",
+    ),
+    mutant(
+        "backup-of-replaced-volume-expires",
+        "the schedule of a replaced volume deletes its successor's only backups",
+        _TASKS,
+        ("if unprotected_successor(context, volume, plan):", "if False:"),
+        f"{_COVERAGE}::test_replaced_volume_keeps_its_backups[backup]",
+    ),
+    mutant(
+        "backup-to-former-location",
+        "a backup to a target's former URL counts for the new one",
+        _TASKS,
+        ("elif _has_target_moved(context, task):", "elif False:"),
+        f"{_COVERAGE}::test_running_backup_follows_its_target",
+    ),
+    mutant(
+        "backup-of-set-in-next-period",
+        "retention keeps a store's index and sets of different days",
+        _TASKS,
+        ("if index is not None and plan.schedule is not None:", "if False:"),
+        f"{_COVERAGE}::test_retention_keeps_matching_backups_of_a_store",
+    ),
+)

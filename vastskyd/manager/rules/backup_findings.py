@@ -1,0 +1,89 @@
+"""Records what runs have found in the repositories of a target, whichever volume they belong to."""
+
+import math
+from functools import partial
+
+from vastskyd.manager.state.backups import (
+    all_results,
+    backup_in_progress,
+    change_results,
+    results_of,
+)
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.backups import REPOSITORIES_MAX, BackupTask, Operation
+from vastskyd.model.errors import DamagedError
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.backup_state import RepositoryStatus, RunStatus
+
+ERROR_LENGTH_MAX = 1000
+
+
+def record_contents(context: PlanningContext, target: str, found: RepositoryStatus) -> None:
+    plan = results_of(context, found.volume_id, target)
+    change = partial(change_results, context, found.volume_id, target)
+    if found.names and not found.last_backup:
+        change(names=plan.names or found.names)
+        return
+    if found.last_backup != plan.last_backup:
+        change(base=0, added_bytes=0, size_bytes=0, legs="")
+    change(names=found.names, last_backup=found.last_backup, last_success_s=found.made_s)
+    if not found.names:
+        change(verified_s=0.0, full_s=0.0, damage="", mismatch="", mismatched="")
+
+
+def record_catalog(
+    context: PlanningContext, target: str, status: RunStatus, *, has_moved: bool
+) -> None:
+    """Replaces what is known of a target's backups by what it has now."""
+    found = {each.volume_id: each for each in status.repositories or ()}
+    is_complete = status.repositories is not None and len(found) < REPOSITORIES_MAX
+    for volume in [volume for volume, plan in all_results(context) if plan.target == target]:
+        if has_moved or is_complete:
+            found.setdefault(volume, RepositoryStatus(volume_id=volume))
+        if has_moved:
+            change_results(
+                context, volume, target, verified_s=0.0, retention_error="", prune_error=""
+            )
+    for each in found.values():
+        record_contents(context, target, each)
+
+
+def checked_repositories(task: BackupTask, status: RunStatus) -> tuple[RepositoryStatus, ...]:
+    """For a head of release 0.4.0, takes the run's result as that of the task's volume."""
+    if status.repositories is not None or not task.volume:
+        return status.repositories or ()
+    damage = status.message if status.error_code == DamagedError.code else ""
+    return (RepositoryStatus(volume_id=task.volume, verified=not status.error_code, damage=damage),)
+
+
+def record_check(context: PlanningContext, task: BackupTask, status: RunStatus) -> str:
+    """Records the result of a check for each repository. Returns a message if a backup has
+    disappeared, which leaves no damage that a head could find."""
+    target, lost = task.work.target, ""
+    for found in checked_repositories(task, status):
+        plan, damage = results_of(context, found.volume_id, target), found.damage
+        change = partial(change_results, context, found.volume_id, target)
+        if status.repositories is not None:
+            record_contents(context, target, found)
+            is_own = VolumeId(found.volume_id) in context.records.volumes
+            is_listed = found.last_backup or not found.names
+            if is_own and is_listed and not damage and found.made_s < plan.last_success_s:
+                lost = damage = f"backup {plan.last_backup} is missing from {target}"
+        if damage:
+            change(damage=damage[:ERROR_LENGTH_MAX])
+        elif found.verified and task.work.operation is Operation.VERIFY:
+            change(damage="", verified_s=_verified_s(context, task, VolumeId(found.volume_id)))
+    change = partial(change_results, context, task.volume, target)
+    if status.compared and status.error_code:
+        change(mismatch=status.message[:ERROR_LENGTH_MAX], mismatched=status.compared, legs="")
+    elif status.compared:
+        before = results_of(context, task.volume, target).mismatched
+        change(mismatch="", mismatched="" if before == status.compared else before)
+    return lost
+
+
+def _verified_s(context: PlanningContext, task: BackupTask, volume: VolumeId) -> float:
+    """A queued backup can be older than the verification, which has not read it."""
+    queued = backup_in_progress(context, volume, task.work.target)
+    limit_s = math.inf if queued is None else queued.work.made_s - 1
+    return min(context.records.jobs[task.id].started_s, limit_s)

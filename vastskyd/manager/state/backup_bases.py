@@ -1,0 +1,48 @@
+"""Decides whether a backup may skip the blocks whose thin mapping is unchanged.
+
+Data also changes below the pool: a backup may have read a corrupt leg, which is then repaired or
+replaced, or a forced attach may select a stale one. A periodic full read covers unknown causes.
+"""
+
+import zlib
+
+import msgspec
+
+from vastskyd.manager.state.backup_times import DAY_S
+from vastskyd.manager.state.backups import tasks_of
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.backups import BackupPlan
+from vastskyd.model.cluster.records import LegState, Segment, Volume
+
+FULL_EVERY_S = 30 * DAY_S
+
+
+def legs_mark(segments: tuple[Segment, ...]) -> str:
+    """Identifies the legs of the segments. A leg that is only behind does not change it."""
+    legs = (leg for segment in segments for leg in segment.legs)
+    extents = sorted(leg.extent for leg in legs if leg.state is not LegState.FAILED)
+    return f"{len(segments)} {zlib.crc32(' '.join(extents).encode()):x}"
+
+
+def full_every_s(plan: BackupPlan) -> float:
+    return (0.0 if plan.schedule is None else plan.schedule.full_every_s) or FULL_EVERY_S
+
+
+def is_incremental(volume: Volume, plan: BackupPlan, wall_s: float) -> bool:
+    if not (plan.base and plan.legs) or abs(wall_s - plan.full_s) >= full_every_s(plan):
+        return False
+    return plan.legs == legs_mark(volume.segments[: int(plan.legs.split()[0])])
+
+
+def without_trusted_bases(plans: tuple[BackupPlan, ...]) -> tuple[BackupPlan, ...]:
+    return tuple(msgspec.structs.replace(plan, legs="") for plan in plans)
+
+
+def require_full_backups(context: PlanningContext, volume: Volume) -> Volume:
+    """Makes the next backup to each target read all data, also after one that is running. The
+    bases are kept for comparisons. Stores and returns the volume."""
+    for task in tasks_of(context, volume.id):
+        context.records.put(msgspec.structs.replace(task, legs=""))
+    volume = msgspec.structs.replace(volume, backups=without_trusted_bases(volume.backups))
+    context.records.put(volume)
+    return volume
