@@ -341,7 +341,10 @@ class Target:
         """restic up to 0.19 cannot remove a damaged snapshot file."""
         if not damaged:
             return
-        hint = "restore another backup as VOLUME@TIME; to give up this one, delete the file there"
+        hint = (
+            "check its permissions, or restore another backup as VOLUME@TIME; to give up this one,"
+            " delete the file there"
+        )
         if damaged[0].startswith(folder.CATALOG):
             hint = (
                 "select volumes by id, the name of their folder there; then delete the file, which"

@@ -1,0 +1,30 @@
+"""Mutants of the checks on restic's effects, and of its sandbox."""
+
+from tools.mutants.mutant import mutant
+
+_RESTIC = "vastskyd/backups/restic.py"
+_FOLDER = "tests/backups/test_folder.py::test_"
+
+MUTANTS = (
+    mutant(
+        "restic-init-unmounted",
+        "a repository is created below the mount point of an unmounted target",
+        _RESTIC,
+        ('needs_catalog=arguments[0] == "init"', "needs_catalog=False"),
+        f"{_FOLDER}unmount_between_two_commands_creates_no_repository",
+    ),
+    mutant(
+        "restic-removal-trusted",
+        "a backup that the target has kept counts as deleted",
+        "vastskyd/backups/target.py",
+        ('if backups and repository.ids("snapshots")', "if set()"),
+        f"{_FOLDER}removal_that_the_target_ignores_fails",
+    ),
+    mutant(
+        "restic-unconfined",
+        "restic can undo the unit's sandbox",
+        _RESTIC,
+        ("if not self._limits.confined:", "if True:"),
+        "tests/backups/test_restic.py::test_confined_restic_has_only_one_capability",
+    ),
+)
