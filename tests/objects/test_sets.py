@@ -101,7 +101,8 @@ async def site(tmp_path, index_url, monkeypatch):
     # On a loaded machine, a slow TLS handshake would send a file to another set.
     monkeypatch.setattr("vastskyd.objects.sets.remote._CONNECT_S", HANG_LIMIT_S)
     # All gateways share one SQLite file, so that the default tier covers remote sets.
-    monkeypatch.setattr(gateway, "SqliteDatabase", lambda _, wait: SqliteDatabase(tmp_path, wait))
+    init = SqliteDatabase.__init__
+    monkeypatch.setattr(SqliteDatabase, "__init__", lambda db, _, wait: init(db, tmp_path, wait))
     site = Site(tmp_path, index_url)
     try:
         for number in site.ports:

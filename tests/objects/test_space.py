@@ -126,9 +126,8 @@ def test_file_system_without_a_free_block_can_be_emptied(tmp_path):
     if subprocess.run([*unshare, "true"], check=False).returncode:
         pytest.skip("needs a mount namespace")
     script = f'mount -t tmpfs -o size=112m tmpfs "$1" && exec "$0" -m {__name__} "$1"'
-    subprocess.run(
-        [*unshare, "sh", "-c", script, sys.executable, tmp_path], check=True, timeout=HANG_LIMIT_S
-    )
+    command = [*unshare, "sh", "-c", script, sys.executable, tmp_path]
+    assert subprocess.run(command, check=False, timeout=HANG_LIMIT_S).returncode == 0
 
 
 if __name__ == "__main__":
