@@ -93,7 +93,8 @@ def test_backup_stays_on_a_file_system_that_is_unmounted_meanwhile(volume, monke
 @pytest.mark.long
 def test_unmount_between_two_commands_creates_no_repository(volume, monkeypatch):
     volume.back_up()
-    around(monkeypatch, "snapshots", ended=lambda: volume.repository.exists() and unmount(volume))
+    catalog = volume.folder / "catalog"
+    around(monkeypatch, "snapshots", ended=lambda: catalog.exists() and unmount(volume))
     with pytest.raises(NotFoundError):
         volume.back_up()
     assert not list(volume.folder.iterdir())
