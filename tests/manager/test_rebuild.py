@@ -524,6 +524,25 @@ def test_leg_not_yet_recorded_on_its_disk_is_not_waited_for() -> None:
     assert len(first.legs) == len(second.legs) == 2
 
 
+@pytest.mark.parametrize("doubt", ["", "fenced", "written", "disk missing"])
+def test_wiped_leg_of_a_volume_that_was_never_assembled_is_not_missed(doubt: str) -> None:
+    """The legs of segment 1 were replaced while disk 1 was offline, and an attach waited for it."""
+    world = incomplete_volume(1, epoch=1)
+    (first,) = world.disks[0].extents
+    legs = tuple(
+        replace(first.legs[0], extent=extent_id(leg), disk=disk_id(disk), node=node_id(disk))
+        for leg, disk in ((1, 1), (2, 2 if doubt == "disk missing" else 0))
+    )
+    stale = replace(first, id=extent_id(1), segment=1, legs=legs, epoch=int(doubt == "fenced"))
+    first = replace(first, initialised=doubt == "written")
+    for number, record in enumerate((first, stale)):
+        world.disks[number] = replace(world.disks[number], extents=(record,))
+    rebuilt = world.recover({0, 1})
+    volume = rebuilt.records.volumes[VOLUME]
+    assert bool(rebuilt.missing) == volume.segments[1].in_doubt == bool(doubt)
+    assert volume.epoch >= 1
+
+
 def test_volume_that_was_ever_attached_is_not_completed() -> None:
     rebuilt = incomplete_volume(2, epoch=1).recover(set(range(HOSTS)))
     assert "volume v: no leg of segment 1" in rebuilt.missing

@@ -56,7 +56,7 @@ def test_random_faults_with_parity(mode: str, seed: int) -> None:
 @pytest.mark.parametrize(
     "mode", long_except([mode for mode in STORMS if mode.startswith("crypt-")], "crypt-storm")
 )
-@pytest.mark.parametrize("seed", long_except(range(1, 4), 1))
+@pytest.mark.parametrize("seed", long_except([1, 2, 3, 27], 1))
 def test_random_faults_with_encryption(mode: str, seed: int) -> None:
     try:
         STORMS[mode](seed, None)

@@ -42,7 +42,7 @@ from vastskyd.manager.rebuild.parity import (
     with_parity,
 )
 from vastskyd.manager.rebuild.settings import settle_services, with_settings
-from vastskyd.manager.rebuild.unfinished import completed
+from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.backup_bases import without_trusted_bases
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
@@ -132,8 +132,11 @@ class _Rebuilding:
         if volume in self._inventories.deleted or not any(f.record.volume_name for f in found):
             return
         newest = max(found, key=lambda f: (f.record.set_revision, f.record.id)).record
-        epoch = self._inventories.epoch(volume)
-        attachment, stack = self._attachment(volume, epoch)
+        issued = self._inventories.epoch(volume)
+        attachment, stack = self._attachment(volume, issued)
+        may_run = attachment is not None and attachment.state is AttachmentState.ATTACHED
+        is_blank = not may_run and was_never_assembled(self._inventories, volume)
+        epoch, attachment = (0, None) if is_blank else (issued, attachment)
         layout = volume_layout(newest)
         data = [f.record.segment for f in found if not is_journal(f.record.segment)]
         count = max(newest.segments, max(data, default=0) + 1)
@@ -158,6 +161,8 @@ class _Rebuilding:
         name = self._free_name(newest.volume_name, volume)
         if epoch == 0:
             parts = self._completed(name, parts, newest.copies)
+        if is_blank:  # legs that have left their disks are replaced
+            self._new_legs |= {leg.extent for each in parts for leg in each.legs}
         segments = parts[: len(segments)]
         before = self._source.before.volumes.get(volume)
         rebuilt = Volume(
@@ -168,7 +173,7 @@ class _Rebuilding:
             layout=layout,
             state=self._volume_state(parts),
             segments=segments,
-            epoch=epoch_after_rebuild(epoch) if unseen and attachment is None else epoch,
+            epoch=epoch_after_rebuild(issued) if unseen and attachment is None else issued,
             attachment=attachment,
             created_s=self._source.now_s if before is None else before.created_s,
             transport=self._transport(volume) if before is None else before.transport,
