@@ -15,6 +15,7 @@ from vastskyd.manager.rules import balance
 from vastskyd.manager.state import new_segments
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
+from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.guest_disks import GUEST_DISK_MIN_BYTES
 from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
 from vastskyd.model.cluster import network, uses
@@ -102,6 +103,9 @@ EXPECTED = {
     "NBD request timeout": format_duration(REQUEST_TIMEOUT_S),
     "a silent host is unreachable": format_duration(TIMES.dead_after_s),
     "its replicas are rebuilt": format_duration(TIMES.rebuild_delay_s),
+    "a new manager waits for a host": (
+        f"{FIRST_CONTACT_S:g} s to connect, {FIRST_CONTACT_S:g} s to report"
+    ),
     "maintenance after a shutdown": format_duration(SHUTDOWN_S),
     "its volumes fail over": f"{format_duration(TIMES.failover_delay_s)} later",
     "idempotency key lifetime": f"{dispatch.REMEMBERED_S / DAY_S:.0f} d",

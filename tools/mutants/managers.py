@@ -9,8 +9,30 @@ _CERTIFIER = "vastskyd/manager/certificates.py"
 _ETCD = "tests/store/test_etcd.py"
 _MANAGERS = "tests/sim/test_managers.py"
 _CHANGES = "tests/sim/test_manager_changes.py"
+_NEW = "tests/sim/test_new_manager.py"
 
 MUTANTS = (
+    mutant(
+        "new-leader-does-not-probe",
+        "a new leader fences a head that only it cannot reach",
+        "vastskyd/manager/probes.py",
+        ("status.is_tracked", "status.seen"),
+        f"{_NEW}::test_new_leader_does_not_fence_a_head_that_another_host_reaches",
+    ),
+    mutant(
+        "new-leader-has-just-started",
+        "a leader that has just started fences a head that has yet to connect",
+        "vastskyd/manager/supervisor.py",
+        ("running_s >= FIRST_CONTACT_S", "running_s >= 0"),
+        f"{_NEW}::test_leader_that_has_just_started_gives_a_head_time_to_connect",
+    ),
+    mutant(
+        "new-leader-forces-an-attach",
+        "a forced attach gives up the legs of a host that has yet to connect",
+        "vastskyd/manager/rules/attachment_states.py",
+        (".intersection(awaited_hosts(context))", ".intersection(())"),
+        f"{_NEW}::test_legs_of_a_late_host_are_kept",
+    ),
     mutant(
         "managers-empty-etcd-is-led",
         "a new manager leads before the records were moved to etcd",

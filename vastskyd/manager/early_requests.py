@@ -25,6 +25,8 @@ _URGENT = (
     requests.ResumeNode,
     requests.CancelJob,
     requests.CreateToken,
+    requests.RemoveNode,
+    requests.RenewCa,
     IssueCertificate,
     NoteCertificates,
     KeepCa,
