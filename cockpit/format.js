@@ -5,6 +5,8 @@ import { now_ms } from "./api.js";
 const _ = cockpit.gettext;
 
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+// "1,500" and "1.500" mean 1500 in some languages, and 1.5 in others.
+const GROUPED = /^\s*[1-9]\d{0,2}([.,'_\s]\d{3})+(?!\d)/;
 const SIZE = /^(\d+(?:[.,]\d*)?|[.,]\d+)\s*(?:([KMGTPE])i?B?|B)?$/i;
 export const language = () => (cockpit.language || "en").replace("_", "-");
 
@@ -42,10 +44,12 @@ export function latency(seconds) {
     return `${number(seconds * 1000, seconds < 0.001 ? 2 : 1)} ms`;
 }
 
+export const mayBeGrouped = text => GROUPED.test(text);
+
 /** Parses "20G" or "1.5 TiB" to bytes. Returns NaN for anything else. */
 export function parseSize(text) {
     const match = SIZE.exec(text.trim());
-    if (match === null)
+    if (match === null || mayBeGrouped(text))
         return NaN;
     const power = match[2] ? "KMGTPE".indexOf(match[2].toUpperCase()) + 1 : 0;
     const bytes = Math.floor(Number(match[1].replace(",", ".")) * 1024 ** power);

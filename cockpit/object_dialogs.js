@@ -91,18 +91,23 @@ export function configure(store) {
 }
 
 export function remove(store) {
-    const request = () => storeRequest(store, "DeleteStore");
+    const request = ({ keep }) => storeRequest(store, "DeleteStore", "", [], api.compact({ keep_volumes: keep }));
     openDialog({
         title: format(_("Delete object store $0"), store.name),
         button: _("Delete"),
         dangerous: true,
-        values: { confirmation: "" },
-        intro: () => h("p", null, _("All objects, access keys, volumes and snapshots of the store are deleted permanently.")),
-        fields: () => [{ name: "confirmation", label: format(_("Type $0 to confirm"), store.name) }],
+        values: { keep: false, confirmation: "" },
+        intro: ({ keep }) => h("p", null, keep
+            ? _("The store and its access keys are removed. The volumes keep their data.")
+            : _("All objects, access keys, volumes and snapshots of the store are deleted permanently.")),
+        fields: () => [
+            { name: "keep", label: _("Keep the volumes"), kind: "checkbox" },
+            { name: "confirmation", label: format(_("Type $0 to confirm"), store.name) },
+        ],
         valid: ({ confirmation }) => confirmation === store.name,
         request,
-        check: () => dryRun(request()),
-        command: () => ["objects", "delete", store.name],
+        check: values => dryRun(request(values)),
+        command: ({ keep }) => ["objects", "delete", store.name, ...(keep ? ["--keep-volumes"] : [])],
         success: () => format(_("Deleted object store $0"), store.name),
         goTo: () => ["objects"],
     });

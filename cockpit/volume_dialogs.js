@@ -5,7 +5,7 @@ import { icon } from "./components.js";
 import { ApiError, ROOT, objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
-import { exactSize, format, number, parseSize, repeatOption, size } from "./format.js";
+import { exactSize, format, mayBeGrouped, number, parseSize, repeatOption, size } from "./format.js";
 import { dryRun } from "./jobs.js";
 import {
     DEFAULT_LAYOUT, countOptions, geometry, layoutArguments, layoutFields, layoutOptions, layoutValues, toleranceText,
@@ -20,11 +20,14 @@ export const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 export const nameError = (text, pattern = NAME) => text && !pattern.test(text)
     ? _("Use letters, digits, dots, hyphens and underscores, and start with a letter or digit.")
     : null;
-const sizeError = text => text && !(parseSize(text) > 0) ? _("Enter a size such as 512M, 10G or 1.5T.") : null;
+const sizeError = text => mayBeGrouped(text) ? _("Enter the size without a thousands separator, such as 1500G or 1.5T.")
+    : text && !(parseSize(text) > 0) ? _("Enter a size such as 512M, 10G or 1.5T.") : null;
 export const sizeArgument = text => parseSize(text) > 0 ? exactSize(parseSize(text)) : "SIZE";
 
-export const sizeField = text =>
-    ({ name: "size", label: _("Size"), error: sizeError(text), help: _("For example 512M, 10G or 1.5T.") });
+export const sizeField = (text, help = _("For example 512M, 10G or 1.5T.")) => ({
+    name: "size", label: _("Size"), error: sizeError(text),
+    help: parseSize(text) > 0 ? `${format(_("This is $0."), size(parseSize(text)))} ${help}` : help,
+});
 
 export const thinField = () => ({
     name: "thin", label: _("Thin provisioning"), kind: "checkbox",
@@ -206,8 +209,9 @@ export function grow(volume) {
         intro: () => h("p", null, format(
             _("The current size is $0. A volume grows online, and cannot shrink."), size(volume.size_bytes))),
         fields: values => [{
-            name: "size", label: _("New size"),
-            help: isMounted(volume) ? _("The file system grows automatically.") : _("Resize the file system afterwards."),
+            ...sizeField(values.size,
+                isMounted(volume) ? _("The file system grows automatically.") : _("Resize the file system afterwards.")),
+            label: _("New size"),
             error: sizeError(values.size) ?? (values.size && !valid(values) && _("The new size must be larger.")),
         }],
         valid,
@@ -325,7 +329,7 @@ export function clone(volume, snapshot = "") {
         intro: () => h("p", null, _("The clone is usable once its snapshot exists. Its data is copied in the background.")),
         fields: ({ name, size }) => [
             { name: "name", label: _("Name of the clone"), error: nameError(name) },
-            { ...sizeField(size), help: _("Leave it empty for the size of the source.") },
+            sizeField(size, _("Leave it empty for the size of the source.")),
         ],
         valid: ({ name, size }) => NAME.test(name) && !sizeError(size),
         request: ({ name, size }) => volumeRequest(volume, "Clone", "s", [name], { snapshot, size_bytes: size && parseSize(size) }),

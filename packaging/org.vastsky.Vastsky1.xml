@@ -384,7 +384,7 @@
         <annotation name="org.gtk.GDBus.DocString" value="The store's name or id." />
       </arg>
       <arg name="options" type="a{sv}" direction="in">
-        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+        <annotation name="org.gtk.GDBus.DocString" value="keep_volumes (b): Keep the volumes and their data. Those of an unfinished adoption get their names back.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="job" type="o" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />

@@ -27,6 +27,12 @@ def test_life_of_a_store(host: SimulatedHost, show: Show) -> None:
     page = show(host).go("objects")
     page.click("Create object store")
     page.fill("Name", "media")
+    for grouped in ("2,000 GB", "1,024G", "1.500 GB"):
+        page.fill("Size", "1,5G")
+        page.find("dialog p", "This is 1.5")
+        page.fill("Size", grouped)
+        page.find("dialog p.invalid", "without a thousands separator")
+        assert "media SIZE" in page.run("return document.querySelector('dialog').textContent")
     page.fill("Size", "128M")
     page.fill("Floating IP address", "10.0.0.60/24")
     page.fill("DNS names", "<b>s3</b>")
@@ -104,8 +110,11 @@ def test_life_of_a_store(host: SimulatedHost, show: Show) -> None:
     page.click("Delete")
     page.fill("Type media to confirm", "media")
     assert_command(page, "objects delete media")
+    page.field("Keep the volumes").click()
+    assert_command(page, "objects delete media --keep-volumes")
     page.click("Delete")
     page.shows("No object stores yet")
+    assert settings(host) is None
 
 
 def test_the_secret_of_a_saved_key_is_shown_although_its_job_fails(show: Show) -> None:

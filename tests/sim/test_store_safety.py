@@ -130,7 +130,8 @@ def test_an_adoption_waits_for_every_set(monkeypatch: pytest.MonkeyPatch) -> Non
 
     async def body(cluster: SimCluster) -> None:
         await cluster.do(new_store())
-        for volume, name in (("media-index", "i"), ("media-set-1", "a"), ("media-set-1", "b")):
+        await cluster.do(new_set())
+        for volume, name in (("media-index", "i"), ("media-set-1", "a"), ("media-set-2", "b")):
             await cluster.do(requests.CloneVolume(volume=volume, name=name))
         monkeypatch.setattr(FakeGateways, "wait_for_index", without_second_set)
         sets = ("1=a", "2=b")

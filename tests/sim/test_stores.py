@@ -317,7 +317,8 @@ def test_clones_of_a_store_are_adopted() -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.do(new_store())
         await cluster.create("empty", 8 * MIB)
-        for volume, name in (("media-index", "i"), ("media-set-1", "s")):
+        await cluster.do(new_set())
+        for volume, name in (("media-index", "i"), ("media-set-2", "s")):
             await cluster.do(requests.CloneVolume(volume=volume, name=name))
         for request, error in (
             (adopt(sets=("s",)), InvalidError),
@@ -329,14 +330,14 @@ def test_clones_of_a_store_are_adopted() -> None:
         ):
             with pytest.raises(error):
                 await cluster.ask(request)
-        job = await cluster.start_job(adopt(sets=("3=s",)))
+        job = await cluster.start_job(adopt(sets=("2=s",)))
         index = cluster.state_of("copy-index")
         assert not index.store.new
-        assert not any(cluster.state_of(v).serving.mount.create for v in (index.name, "copy-set-3"))
+        assert not any(cluster.state_of(v).serving.mount.create for v in (index.name, "copy-set-2"))
         assert (await cluster.job(job)).state is JobState.DONE
         put(cluster, "a", through="copy-index")
         await cluster.do(new_set(store="copy"))
-        assert [each.id for each in (await store_view(cluster, "copy")).sets] == [3, 4]
+        assert [each.id for each in (await store_view(cluster, "copy")).sets] == [2, 3]
 
     simulate(body, disk_bytes=2 * GIB)
 

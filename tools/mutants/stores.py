@@ -85,4 +85,19 @@ MUTANTS = (
         ("if digest_of(gateway_key(key)) in grants)", "if True)"),
         f"{_FAILURES}::test_outdated_settings_lose_no_set_and_revive_no_key",
     ),
+    mutant(
+        "store-keeps-a-foreign-volume",
+        "a volume that was adopted by mistake stays in the store",
+        _RULES,
+        ("and is_foreign(report.problem):", "and False:"),
+        "tests/sim/test_store_adoption.py::test_a_mistaken_adoption_is_undone",
+    ),
+    mutant(
+        "store-deletes-a-foreign-volume",
+        "a volume that no gateway has accepted is deleted with its store",
+        _GUARDS,
+        ("if store.settings.adopted:", "if False:"),
+        "tests/sim/test_store_adoption.py"
+        "::test_an_unverified_volume_is_not_deleted_with_its_set_or_store",
+    ),
 )

@@ -206,11 +206,13 @@ def test_a_deleted_store_leaves_nothing_and_returns_from_its_backups(site: Site)
         site.ctl("objects delete media --yes", JOB_S)
         for name in site.all:
             assert site[name].run(LEFTOVERS).stdout == ""
-        site.ctl(
+        adopt = (
             f"objects adopt media --address {ADDRESS}/24 --head {SET_HEAD} --no-key"
-            " --index-volume old-media-index --set 2=old-media-set-2",
-            JOB_S,
+            " --index-volume old-media-index --set"
         )
+        refused = site[MANAGER].run(f"vastskyctl {adopt} 1=old-media-set-2", JOB_S, check=False)
+        assert "it has no set 1" in " ".join(refused.stderr.split())
+        site.ctl(f"{adopt} 2=old-media-set-2", JOB_S)
         key = f"--key-id {site.access.key_id} --secret-file /root/secret"
         site.ctl(f"objects key add media admin {key}", JOB_S)
         site.ca_file.write_text(site.ctl("objects ca media").stdout)

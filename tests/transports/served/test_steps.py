@@ -12,6 +12,7 @@ from tests.transports.served.namespace import namespace
 from tests.transports.test_served import ID, ISCSI, SERVICE, SHARE
 from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Mount
+from vastskyd.model.cluster.stores import StorePart, is_foreign
 from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import PreviousVersion
 from vastskyd.transports.served import file_system, plan
@@ -123,6 +124,30 @@ def test_a_symbolic_link_above_the_mount_point_is_refused(head, device):
     """The mount table has the resolved path, so the volume would never be unmounted."""
     head.sh("mkdir /srv/elsewhere; ln -s elsewhere /srv/vastsky")
     assert "symbolic link" in head.step("mount_start")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("number", "similar", "own"),
+    [
+        (0, "postgresql/17/main/PG_VERSION", "postgresql/17/PG_VERSION"),
+        (2, f"set-1-{'a' * 32}/file", f"set-2-{'a' * 32}/file"),
+    ],
+)
+def test_a_store_does_not_take_over_a_foreign_volume(head, device, number, similar, own):
+    part = StorePart(store=ID, number=number, port=19200)
+    adopted = replace(NEW, serving=replace(NEW.serving, mount=Mount(owner="daemon"), store=part))
+    head.configure(adopted, device)
+    assert is_foreign(head.step("mount_start"))  # it has no file system yet
+    head.configure(NEW, device)
+    assert head.step("mount_start") == ""
+    head.sh(f"cd {MOUNT}; install -D /dev/null {similar}; mkdir set-2-notes; chown -R 4001 .")
+    head.configure(adopted, device)
+    assert is_foreign(head.step("mount_start"))
+    assert head.sh(f"find {MOUNT} ! -uid 4001") == ""
+    head.sh(f"install -D /dev/null {MOUNT}/{own}")
+    assert head.step("mount_start") == ""
+    assert head.sh(f"find {MOUNT} -uid 4001") == ""
 
 
 @pytest.mark.long

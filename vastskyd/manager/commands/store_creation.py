@@ -29,6 +29,7 @@ from vastskyd.model.cluster.stores import (
     INDEX,
     LOCATIONS_MAX,
     SET_ID_MAX,
+    AdoptedVolume,
     StorePart,
     StoreSet,
     StoreSettings,
@@ -66,6 +67,9 @@ def adopt_store(context: PlanningContext, request: requests.AdoptStore) -> Job:
     sets = _numbered(request.sets)
     if bool(request.index) == bool(request.index_url):
         raise InvalidError("name either the index volume or the URL of an external index")
+    # Renaming one volume must not change what another argument refers to.
+    texts = (*filter(None, [request.index]), *(text for _, text in sets))
+    found = {text: context.records.volume(text) for text in texts}
     if request.index:
         index = _adopted(context, request.index, f"{request.name}-index")
     else:
@@ -77,14 +81,15 @@ def adopt_store(context: PlanningContext, request: requests.AdoptStore) -> Job:
     if len(sets) < request.locations:
         raise InvalidError(f"{request.locations} locations need as many sets")
     for position, (number, text) in enumerate(sets):
-        volume = _adopted(context, text, f"{store.name}-set-{number}")
+        volume = _adopted(context, found[text].id, f"{store.name}-set-{number}")
         store = put_settings(context, store, last_set=number - 1)
         head = firsts[position % len(firsts)]
         standby = tuple(each for each in heads if each != head)
         store = _record_set(context, store, volume, head, standby, is_new=False)
     for volume in store.volumes(context.records)[0 if request.index else 1 :]:
         attach_volume(context, requests.AttachVolume(volume=volume.id, head=volume.standby[0]))
-    return start_store_job(context, store)
+    former = (AdoptedVolume(volume=v.id, name=v.name, standby=v.standby) for v in found.values())
+    return start_store_job(context, put_settings(context, store, adopted=tuple(former)))
 
 
 def add_set(context: PlanningContext, request: requests.AddStoreSet) -> Job:
@@ -103,12 +108,21 @@ def add_set(context: PlanningContext, request: requests.AddStoreSet) -> Job:
 
 def changeable_store(context: PlanningContext, text: str) -> Store:
     store = find_store(context.records, text)
+    check_not_releasing(store)
     if store.settings.deleting:
         raise BusyError(
             f"object store {store.name} is being deleted",
             hint=f"if that has failed, repeat `vastskyctl objects delete {store.name}`",
         )
     return store
+
+
+def check_not_releasing(store: Store) -> None:
+    if store.settings.releasing:
+        raise BusyError(
+            f"object store {store.name} is releasing its volumes",
+            hint="`vastskyctl job list --running` shows the progress",
+        )
 
 
 def check_locations(locations: int) -> int:
@@ -211,6 +225,11 @@ def _adopted(context: PlanningContext, text: str, name: str) -> Volume:
         raise BusyError(
             f"volume {volume.name} is in use, or is named twice",
             hint="it must be detached, completely restored, and not served",
+        )
+    if volume.for_guest or volume.shared:
+        raise ConflictError(
+            f"volume {volume.name} is a guest disk or is shared, unlike the volumes of a store",
+            hint="name a clone or a restored backup of the store's volume",
         )
     if not volume.epoch:
         raise ConflictError(f"volume {volume.name} is empty: it has never been attached")

@@ -26,6 +26,7 @@ def check_stores(context: PlanningContext, request: requests.ChangeRequest) -> N
     if volume is None or store is None:
         return
     if not isinstance(request, requests.RollBackVolume):
+        check_adopted(store)
         raise belongs_to(store, volume)
     if attached := [each.name for each in store.volumes(records) if each.user_attachment()]:
         raise ConflictError(
@@ -33,6 +34,16 @@ def check_stores(context: PlanningContext, request: requests.ChangeRequest) -> N
             " all its volumes are rolled back together",
             hint=f"detach {', '.join(attached)}; then roll back the index, and each set to a"
             " snapshot from the hour after the index's",
+        )
+
+
+def check_adopted(store: Store) -> None:
+    """Raises ConflictError while a volume of the store may hold other data."""
+    if store.settings.adopted:
+        names = ", ".join(each.name for each in store.settings.adopted)
+        raise ConflictError(
+            f"object store {store.name} has not finished adopting the volumes {names}",
+            hint=f"`vastskyctl objects delete {store.name} --keep-volumes` gives them back",
         )
 
 

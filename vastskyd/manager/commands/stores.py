@@ -7,11 +7,22 @@ import msgspec
 from vastskyd.manager.commands.backup_guards import check_not_backed_up
 from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.commands.service_checks import check_networks, checked_address
-from vastskyd.manager.commands.store_creation import changeable_store, check_locations, checked_url
+from vastskyd.manager.commands.store_creation import (
+    changeable_store,
+    check_locations,
+    check_not_releasing,
+    checked_url,
+)
+from vastskyd.manager.commands.store_guards import check_adopted
 from vastskyd.manager.rules.deletion import check_no_clones
 from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.rules.store_certificates import renew_certificate
-from vastskyd.manager.rules.store_removal import begin_deletion, begin_set_deletion, drain_job
+from vastskyd.manager.rules.store_removal import (
+    begin_deletion,
+    begin_release,
+    begin_set_deletion,
+    drain_job,
+)
 from vastskyd.manager.rules.stores import start_revocation, start_store_job
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import is_stopped
@@ -28,7 +39,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster import store_checks
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.object_services import Spread
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.shares import nfs_network
 from vastskyd.model.cluster.stores import StoreKey, StoreSet
 from vastskyd.model.errors import (
@@ -92,25 +103,41 @@ def _changed(context: PlanningContext, old: Store, new: Store, what: str) -> Job
 
 
 def delete_store(context: PlanningContext, request: requests.DeleteStore) -> Job:
+    if request.keep_volumes:
+        return _release_store(context, changeable_store(context, request.store))
     store = find_store(context.records, request.store)
     for job in context.running_jobs(JobKind.DELETE, subject=store.id):
         return job
+    check_not_releasing(store)
+    check_adopted(store)
     volumes = store.volumes(context.records)
     for volume in volumes:
         check_no_clones(context, volume)
         check_not_backed_up(context, volume)
-        if (head := head_of(volume)) is not None and not context.node_status[head].online:
-            raise UnreachableError(
-                f"object store {store.name} cannot be deleted now: {head}, the head of volume"
-                f" {volume.name}, is unreachable",
-                hint=unreachable_hint(head),
-            )
+        _check_reachable(context, store, volume)
     put_settings(context, store, deleting=True)
     for volume in volumes:
         for job in context.running_jobs(JobKind.DRAIN, subject=volume.id):
             context.fail_job(job, ConflictError(f"object store {store.name} is being deleted"))
         begin_deletion(context, context.records.volumes[volume.id])
     return context.start_job(JobKind.DELETE, store.id, store.name)
+
+
+def _release_store(context: PlanningContext, store: Store) -> Job:
+    for volume in store.volumes(context.records):
+        _check_reachable(context, store, volume)
+    job = context.start_job(JobKind.STORE, store.id, store.name)
+    begin_release(context, store, job)
+    return job
+
+
+def _check_reachable(context: PlanningContext, store: Store, volume: Volume) -> None:
+    if (head := head_of(volume)) is not None and not context.node_status[head].online:
+        raise UnreachableError(
+            f"object store {store.name} cannot be deleted now: {head}, the head of volume"
+            f" {volume.name}, is unreachable",
+            hint=unreachable_hint(head),
+        )
 
 
 # --- keys ---------------------------------------------------------------------------------------
@@ -212,6 +239,8 @@ def stop_drain(context: PlanningContext, store: Store, old: StoreSet) -> Store:
 def remove_set(context: PlanningContext, request: requests.RemoveStoreSet) -> Job:
     store = changeable_store(context, request.store)
     old = _find_set(store, request.set_id)
+    if not request.force:
+        check_adopted(store)
     volume = context.records.volumes.get(old.volume)
     if volume is not None:
         check_no_clones(context, volume)

@@ -1,4 +1,4 @@
-"""Deletes the volumes of drained sets and of deleted object stores.
+"""Deletes the volumes of drained sets and of deleted object stores, or releases them.
 
 Only a flag in the store's settings deletes a volume. One that the settings merely lack is kept,
 because they can be outdated after a rebuild of the manager's database.
@@ -21,7 +21,7 @@ from vastskyd.manager.state.stores import (
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.stores import StoreSet
-from vastskyd.model.errors import ConflictError, VastskyError
+from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 
 
 def drain_job(context: PlanningContext, store: Store, old: StoreSet) -> Job:
@@ -46,8 +46,63 @@ def begin_deletion(context: PlanningContext, volume: Volume) -> None:
         detach(context, volume)
 
 
+def begin_release(context: PlanningContext, store: Store, job: Job, refusal: str = "") -> None:
+    """Starts detaching the volumes, and fails the store's jobs other than `job`."""
+    store = put_settings(context, store, releasing=True, refusal=refusal)
+    for volume in store.volumes(context.records):
+        kinds = (JobKind.STORE, JobKind.REVOKE, JobKind.DRAIN)
+        for other in context.running_jobs(*kinds, subject=volume.id):
+            if other.id != job.id:
+                context.fail_job(other, ConflictError(f"{store.name} is being deleted"))
+        if volume.user_attachment() is not None:
+            detach(context, volume)
+
+
+def _follow_release(context: PlanningContext, store: Store) -> None:
+    volumes = store.volumes(context.records)
+    if any(context.running_jobs(JobKind.DETACH, subject=each.id) for each in volumes):
+        return
+    jobs = context.running_jobs(JobKind.STORE, subject=store.id)
+    hint = f"remove the cause, and run `vastskyctl objects delete {store.name} --keep-volumes`"
+    try:
+        for volume in volumes:
+            check_detached(context, volume, hint)
+    except VastskyError as error:
+        put_settings(context, store, releasing=False, refusal="")
+        for job in jobs:
+            context.fail_job(job, error)
+        return
+    # In reverse, since a volume may have taken the former name of an earlier one.
+    names = ", ".join(sorted(filter(None, (_release(context, store, v) for v in volumes[::-1]))))
+    message = f"object store {store.name} is deleted; the volumes {names} are kept"
+    context.event(Severity.INFO, "store-deleted", store.id, message)
+    hint = f"the adoption of {names} was undone; check the names and set ids, and repeat it"
+    for job in jobs:
+        if store.settings.refusal:
+            context.fail_job(job, DeviceError(store.settings.refusal, hint=hint))
+        else:
+            context.end_job(job, message)
+
+
+def _release(context: PlanningContext, store: Store, volume: Volume) -> str:
+    """Returns the volume's name, or nothing for the anchor that an adoption has created."""
+    adopted = {each.volume: each for each in store.settings.adopted}
+    if (former := adopted.get(volume.id)) is not None:
+        name = volume.name if context.records.volume_named(former.name) else former.name
+        standby = tuple(each for each in former.standby if each in context.records.nodes)
+        volume = msgspec.structs.replace(volume, name=name, standby=standby)
+    elif adopted and volume.id == store.id and volume.pool is None:
+        delete_detached(context, volume)
+        return ""
+    context.records.put(msgspec.structs.replace(volume, serving=None, store=None))
+    return volume.name
+
+
 def follow_removals(context: PlanningContext) -> None:
     for store in all_stores(context.records):
+        if store.settings.releasing:
+            _follow_release(context, store)
+            continue
         if store.settings.deleting:
             for job in context.running_jobs(JobKind.DELETE, subject=store.id):
                 _delete_store(context, store, job)

@@ -5,7 +5,7 @@ examine all stores in each pass, because one volume's report can change another'
 """
 
 from vastskyd.manager.rules.store_certificates import renew_certificate
-from vastskyd.manager.rules.store_removal import follow_removals
+from vastskyd.manager.rules.store_removal import begin_release, follow_removals
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import assembly_progress, volume_status
 from vastskyd.manager.state.services import is_stopped, service_report
@@ -29,6 +29,7 @@ from vastskyd.manager.state.stores import (
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.cluster.stores import is_foreign
 from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError, VastskyError
 from vastskyd.model.ids import VolumeId
 
@@ -53,7 +54,7 @@ def follow_stores(context: PlanningContext) -> None:
     if not context.records.indexes.store_parts:
         return
     for store in all_stores(context.records):
-        if not store.settings.deleting:
+        if not (store.settings.deleting or store.settings.releasing):
             _admit_sets(context, _record_index(context, renew_certificate(context, store)))
     for job in list(context.records.jobs.values()):
         if job.state is JobState.RUNNING and job.kind in (JobKind.STORE, JobKind.REVOKE):
@@ -65,9 +66,14 @@ def follow_stores(context: PlanningContext) -> None:
 
 
 def _record_index(context: PlanningContext, store: Store) -> Store:
-    """From now on, no head replaces a missing index with an empty one."""
+    """From now on, no head replaces a missing index with an empty one, and an adoption is
+    final."""
     if store.settings.new and is_configured(context, store.index):
         return put_settings(context, store, new=False)
+    adopted = {each.volume for each in store.settings.adopted}
+    is_joining = any(each.joining and each.volume in adopted for each in store.settings.sets)
+    if adopted and not is_joining and is_configured(context, store.index):
+        return put_settings(context, store, adopted=())
     return store
 
 
@@ -118,6 +124,11 @@ def _follow_job(context: PlanningContext, job: Job) -> None:
     own = None if store is None else store.set_on(VolumeId(job.subject))
     if volume is None or store is None or store.settings.deleting or (own and own.draining):
         raise ConflictError(f"{job.about} is being deleted")
+    if store.settings.releasing:
+        return
+    if volume.id == store.id and job.kind is JobKind.STORE and (why := _refusal(context, store)):
+        begin_release(context, store, job, why)
+        return
     awaited = job_awaits(context, job, store, volume)
     # The gateways of the sets outlive the index's.
     is_off = is_stopped(store.index) and not (job.kind is JobKind.REVOKE and awaited)
@@ -134,6 +145,17 @@ def _follow_job(context: PlanningContext, job: Job) -> None:
         down = ", ".join(part_name(store, each) for each in awaited_volumes(context, store))
         note = down and f"; the change has not reached {down}"
         context.end_job(job, f"object store {store.name} is served by {head_of(volume)}{note}")
+
+
+def _refusal(context: PlanningContext, store: Store) -> str:
+    """Returns why one of the volumes that are being adopted cannot be a part of the store."""
+    for former in store.settings.adopted:
+        volume = context.records.volumes.get(former.volume)
+        if volume and (report := current_report(context, volume)) and is_foreign(report.problem):
+            what = f"{part_name(store, volume)} of {store.name}"
+            cause = report.problem.partition(";")[0]  # its advice is meant for a damaged volume
+            return f"volume {former.name} cannot be {what}: {cause}"
+    return ""
 
 
 def _is_admitting(context: PlanningContext, store: Store) -> bool:

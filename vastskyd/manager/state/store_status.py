@@ -129,7 +129,7 @@ def part_state(context: PlanningContext, volume: Volume) -> tuple[ServiceState, 
 def store_state(context: PlanningContext, store: Store) -> tuple[StoreState, str]:
     """Returns the store's state, and why it is not serving."""
     settings = store.settings
-    if settings.deleting:
+    if settings.deleting or settings.releasing:
         return StoreState.DELETING, "it is being deleted"
     state, why = part_state(context, store.index)
     if state is not ServiceState.SERVING:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import ClassVar, Final
 
 from vastskyd.model.cluster.object_services import Spread
-from vastskyd.model.ids import VolumeId
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 
 INDEX: Final = 0
@@ -23,6 +23,19 @@ WEIGHT_MAX: Final = 1_000_000
 S3_PORT: Final = 9000
 SPREAD_RPC_PORT: Final = 18800
 SPREAD_HTTP_PORT: Final = 18080
+
+# From the mount step and the gateway.
+_FOREIGN: Final = (
+    "is not this part of an object store",
+    "has no file system",
+    "is not a file system",
+    "belongs to another set",
+)
+
+
+def is_foreign(problem: str) -> bool:
+    """Returns whether a head's problem shows that the volume has other contents than its part."""
+    return any(each in problem for each in _FOREIGN)
 
 
 class StorePart(SparseRecord):
@@ -112,10 +125,23 @@ class CertificateOrder(SparseRecord):
     is_client: bool = False
 
 
+class AdoptedVolume(SparseRecord):
+    """The settings that a volume had before a store adopted it."""
+
+    volume: VolumeId
+    name: str
+    standby: tuple[NodeId, ...] = ()
+
+
 class StoreSettings(SparseRecord):
     """The settings of a store."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"reclaimed_ms": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "reclaimed_ms": 3,
+        "adopted": 3,
+        "releasing": 3,
+        "refusal": 3,
+    }
 
     name: str
     ca: KeyPair
@@ -137,6 +163,13 @@ class StoreSettings(SparseRecord):
     deleting: bool = False
     reclaimed_ms: int = 0
     """Files that were deleted by this time are freed without the usual delay."""
+    adopted: tuple[AdoptedVolume, ...] = ()
+    """Empty once the gateways have accepted all volumes of an adoption."""
+    releasing: bool = False
+    """The store is removed once its volumes are detached, and they stay. This does not use
+    `deleting`, for which an older manager would delete them."""
+    refusal: str = ""
+    """Why an adoption is being undone."""
 
     def __repr__(self) -> str:
         return f"StoreSettings(name={self.name!r}, sets={self.sets!r})"

@@ -9,6 +9,7 @@ from vastskyd.model.cluster.object_services import LocatedVersion
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op, ServedSteps
@@ -16,6 +17,8 @@ from vastskyd.simulator.kernel.export_server import Network
 from vastskyd.simulator.kernel.gateways import FakeGateways
 
 JOB_TIMEOUT_S = 90.0
+# A number in this grain stands for the directory of a store's index or set.
+_PART_GRAIN, _PART_TAG = 100, 1 << 30
 
 
 class FakeVolumeTarget:
@@ -120,7 +123,8 @@ class FakeVolumeTarget:
 
     async def _start(self, volume: ServedVolume, steps: ServedSteps, job: object) -> None:
         if volume.serving.mount is not None:
-            await _access(self._kernel.find(volume.device))
+            await _access(block := self._kernel.find(volume.device))
+            await _check_part(block, volume)
         if steps.job is not job:
             raise DeviceError("the start was cancelled")
         steps.starts += 1
@@ -167,6 +171,19 @@ class FakeVolumeTarget:
 async def _access(block: Block) -> None:
     """Waits like a mount or an unmount while the device holds I/O. Other content stays as it is."""
     await block.submit(Bio(Op.FLUSH, 0))
+
+
+async def _check_part(block: Block, volume: ServedVolume) -> None:
+    part, mount = volume.serving.store, volume.serving.mount
+    if part is None or mount is None or not (part.number or part.database):
+        return
+    tag, has_grain = _PART_TAG + part.number, volume.size_bytes > _PART_GRAIN * GRAIN_BYTES
+    if has_grain and await block.submit(Bio(Op.READ, _PART_GRAIN)) == tag:
+        return
+    if not mount.created:
+        raise DeviceError("the volume is not this part of an object store")
+    await block.submit(Bio(Op.WRITE, _PART_GRAIN, tag))
+    await _access(block)
 
 
 async def _unmount(block: Block) -> None:

@@ -110,12 +110,14 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
     # A share's volume is new. Zeroing its inode tables would only allocate space in a thin pool.
     is_zeroed = is_share and not volume.encrypted
     create = "nodiscard,assume_storage_prezeroed=1" if is_zeroed else "nodiscard"
+    adopted = None if mount.create or mount.created else serving.store
     return {
         "NAME": volume.name,
         "DEVICE": volume.device,
         "MOUNT": "" if serving.mount is None else mount_point(volume.name),
         "MOUNT_OPTIONS": _mount_options(serving.share),
         "CREATE_OPTIONS": create if mount.create else "",
+        "ADOPTED_PART": "" if adopted is None else str(adopted.number),
         "OWNER": mount.owner,
         "SMB_GROUP": str(smb.GROUP_ID) if is_share else "",
         "HISTORY": volume.history,

@@ -52,12 +52,24 @@ mount_start() {
         must "mount the file system" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
     fi
     [[ -e $SETTINGS/mounted ]] || fail "another file system is mounted at $MOUNT"
+    [[ -z $ADOPTED_PART ]] || check_part
     [[ -z $OWNER ]] || set_owner
     [[ -z $SMB_GROUP ]] || prepare_share
     bind_units
 }
 
 # Sets TYPE.
+# An object store must not take over a volume that was named by mistake. Part 0 is the index.
+check_part() {
+    local id='????????????????????????????????' wanted="set $ADOPTED_PART"
+    # shellcheck disable=SC2206
+    local found=("$MOUNT/set-$ADOPTED_PART-"$id/)
+    if ((ADOPTED_PART == 0)); then
+        wanted=index found=("$MOUNT"/postgresql/*/PG_VERSION)
+    fi
+    ((${#found[@]})) || fail "the volume is not this part of an object store: it has no $wanted"
+}
+
 prepare_file_system() {
     local status=0 output
     if ! output=$(probe); then

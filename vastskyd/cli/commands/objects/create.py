@@ -146,7 +146,8 @@ def adopt(
 
     The volumes must be detached, and are renamed to NAME-index and NAME-set-ID. Name all sets, from
     the hour after the index. The store deletes the files that the index does not list. Like a new
-    store, it gets a new CA and the access key `admin`.
+    store, it gets a new CA and the access key `admin`. If a volume does not contain the index or
+    the set with that ID, the adoption is undone.
 
     \b
     Example:

@@ -212,34 +212,37 @@ def change(
 
 @objects.command()
 @store_argument
+@option("--keep-volumes", field=requests.DeleteStore.keep_volumes, is_flag=True)
 @yes_option
 @change_options
 @no_wait_option
 @json_option
-def delete(store: str, yes: bool, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def delete(
+    store: str, keep_volumes: bool, yes: bool, options: RequestOptions, no_wait: bool, as_json: bool
+) -> None:
     """Delete a store, including all its objects, keys, volumes and snapshots.
 
     The tables of an external index are not deleted.
 
     \b
-    Example:
+    Examples:
       vastskyctl objects delete media
+      vastskyctl objects delete restored --keep-volumes
 
     With --json: Job.
     """
+    request = options.apply(requests.DeleteStore(store=store, keep_volumes=keep_volumes))
     confirmed = yes or options.dry_run
     if not confirmed:
         require_terminal()
     with connect() as client:
         if not confirmed:
             found = ask_store(client, store)
-            check_request(client, requests.DeleteStore(store=store))
+            check_request(client, request)
             volumes = ", ".join(part.volume for part in (found.index, *found.sets))
-            question = (
-                f"Delete object store {found.name}, all its objects and the volumes {volumes}?"
-            )
+            what = " and its keys, but keep" if keep_volumes else ", all its objects and"
+            question = f"Delete object store {found.name}{what} the volumes {volumes}?"
             click.confirm(question, abort=True)
-        request = options.apply(requests.DeleteStore(store=store))
         start_job(client, request, as_json=as_json, no_wait=no_wait)
 
 

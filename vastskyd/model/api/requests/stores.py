@@ -100,6 +100,11 @@ class SetStore(StoreRequest):
 class DeleteStore(StoreRequest):
     """Deletes an object store with all its objects and volumes. An external index is kept."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"keep_volumes": 3}
+
+    keep_volumes: bool = False
+    """Keep the volumes and their data. Those of an unfinished adoption get their names back."""
+
 
 class AddStoreKey(StoreRequest):
     """Adds an S3 access key. The job ends when all running gateways accept it."""
