@@ -31,3 +31,14 @@ def test_store_of_the_release(version, index_url, tmp_path, request):
         name = {"Bucket": "versioned", "Key": marker["Key"]}
         s3.delete_object(**name, VersionId=marker["VersionId"])
         assert s3.get_object(**name)["Body"].read() == object_store.TWO_BLOCKS
+
+
+@pytest.mark.long
+@since(2)
+def test_program_keeps_its_options(version):
+    require_history(version)
+    released = run_python(version, "-m", "vastskyd.objects.program", "--help").decode()
+    old, new = (
+        set(re.findall(r"^ +(--[\w-]+)", text, re.M)) for text in (released, run("--help").stdout)
+    )
+    assert {"--listen"} < old <= new
