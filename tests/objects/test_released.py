@@ -1,7 +1,13 @@
 """A store that an earlier release wrote gives the same answers, and accepts changes."""
 
+import re
+
+import pytest
+
+from tests.objects.program.process import run
 from tests.objects.s3.gateway import Gateway
-from tests.samples import lost, sample, since
+from tests.samples import lost, require_history, sample, since
+from tools.releases.history import run_python
 from tools.releases.samples import object_store
 from tools.releases.samples.text import unpack, unpack_directory
 from vastskyd.objects.program.directory import read_credentials
