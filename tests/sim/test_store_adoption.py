@@ -76,7 +76,7 @@ def test_an_unverified_volume_is_not_deleted_with_its_set_or_store() -> None:
                 await cluster.ask(request)
             assert "--keep-volumes" in refused.value.hint
         job = await cluster.start_job(requests.DeleteStore(store="x", keep_volumes=True))
-        cluster.world.daemons[cluster.manager].kill()
+        cluster.world.kill_daemon(cluster.manager)
         assert (await cluster.job(job)).state == "done"
         assert volumes(cluster) == before
 
