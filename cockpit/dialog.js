@@ -194,10 +194,11 @@ function errorBox(error, change) {
 
 /** The error may have a `summary`, and a `fix` with a `label` and the `values` that would fit. */
 const noSpace = ({ summary, fix, message: details }, change) => [
-    h("p", null, _("Not enough free space."), " ", summary),
+    // If nothing would fit, hosts may be missing rather than space.
+    h("p", null, fix ? _("Not enough free space.") : message(details), fix ? " " : h("br"), summary),
     h("p", { class: "actions" },
         fix && button(fix.label, () => change(fix.values)), link(["disks"], {}, _("Show disks"))),
-    h("details", null, h("summary", null, _("Details")), message(details)),
+    fix && h("details", null, h("summary", null, _("Details")), message(details)),
 ];
 
 const isDenied = error => Boolean(error?.code?.startsWith("Denied"));

@@ -10,8 +10,10 @@ from tests.sim.shapes import simulate
 from tests.sim.test_disk_classes import TO_HDD, create
 from tests.sim.test_rebalance import hosts
 from tests.sim.test_sector_sizes import _says
+from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import NoSpaceError
+from vastskyd.model.units import MIB
 
 
 @pytest.mark.parametrize("is_attached", [True, False])
@@ -51,3 +53,16 @@ def test_class_on_too_few_hosts_or_racks() -> None:
             await cluster.ask(TO_HDD)
 
     simulate(body, lambda: SimCluster(0, RACKED, racks=RACKS))
+
+
+def test_first_snapshot_and_growth_without_disks_of_the_class() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(create("v", 16))
+        await cluster.attach(head="n1")
+        await cluster.ask(requests.SetDiskClass(disk="n2:/dev/disk/by-id/n2-0", disk_class="hdd"))
+        with pytest.raises(NoSpaceError, match="2 storage hosts with disk class ssd are needed"):
+            await cluster.ask(requests.CreateSnapshot(volume="v", name="s"))
+        with pytest.raises(NoSpaceError, match=r"1 is available.*class ssd"):
+            await cluster.ask(requests.GrowVolume(volume="v", size_bytes=32 * MIB))
+
+    simulate(body, partial(hosts, 2))

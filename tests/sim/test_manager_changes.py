@@ -133,8 +133,8 @@ async def cancel(cluster: SimCluster, job: Job, *restored: str) -> None:
     assert (await cluster.job(job)).error_code == "Cancelled"
     jobs = cluster.state().jobs.values()
     undo = max((each for each in jobs if each.kind is JobKind.MANAGE), key=lambda j: j.started_s)
-    async with asyncio.timeout(120):
-        assert (await cluster.job(undo)).state is JobState.DONE
+    await cluster.until("reverted", 120, lambda: cluster.job(undo))
+    assert (await cluster.job(undo)).state is JobState.DONE
     assert await managers(cluster) == set(restored)
     await cluster.create("w")
 
@@ -184,6 +184,7 @@ def test_nobody_leads_before_the_records_are_in_etcd(monkeypatch: pytest.MonkeyP
         votes = lambda: sum(cluster.world.shared.votes.values())  # noqa: E731
         job = await cluster.start_job(set_managers("h1", "h2", "s1"))
         await cluster.until("all vote", 60, lambda: votes() == 3)
+        assert not opened
         cluster.world.power_cut("h1")
         with pytest.raises(UnreachableError, match="h1 is not connected"):
             await cluster.members["s2"].forward(requests.ShowStatus())

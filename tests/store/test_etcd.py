@@ -332,9 +332,10 @@ async def test_standby_forgets_an_abandoned_etcd_cluster(hosts: list[ManagerHost
     await add(first, second)
     await first.records.fill(ROWS)
     await is_led(second, first.id)
-    async with asyncio.timeout(LIMIT_S):
-        while set(second.records._followed.at(1, 0) or ()) != set(ROWS):  # noqa: ASYNC110
-            await asyncio.sleep(0.05)
+    ends_s = time.monotonic() + LIMIT_S
+    while (followed := set(second.records._followed.at(1, 0) or ())) != set(ROWS):
+        assert time.monotonic() < ends_s, followed
+        await asyncio.sleep(0.05)
 
 
 async def test_member_starts_after_a_boot_and_restarts_only_for_a_change(

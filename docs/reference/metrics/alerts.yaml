@@ -99,7 +99,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: There is no space to rebuild volume {{ $labels.volume }}
+          summary: There is no host or space to rebuild volume {{ $labels.volume }}
           description: Enrol a disk on a node that has no replica of this volume.
 
       - alert: VastskyRebuildStuck

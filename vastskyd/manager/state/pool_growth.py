@@ -23,6 +23,7 @@ from vastskyd.manager.state.absences import (
 )
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.geometry import full_copies, substitutes
+from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.new_segments import Placed, segments_max, suitable
 from vastskyd.manager.state.placement import FreeSpace, find_places
 from vastskyd.manager.state.pools import (
@@ -34,7 +35,7 @@ from vastskyd.manager.state.pools import (
     missing_space,
     pool_report,
 )
-from vastskyd.manager.state.sector_sizes import class_choices
+from vastskyd.manager.state.sector_sizes import class_choices, sector_size_note
 from vastskyd.manager.state.shortage import class_note
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
@@ -132,10 +133,9 @@ def first_extension(context: PlanningContext, volume: Volume) -> Extension:
         message = f"{needs} on {where}, and {describe_absences(context, nodes)}"
         raise NoSpaceError(message, hint=absence_hint(context, nodes))
     hint = "enrol disks (`vastskyctl disk list --all` shows candidates), or delete volumes"
-    error = NoSpaceError(
-        f"not enough free space: {needs} on {where}{class_note(volume.disk_class)}", hint=hint
-    )
-    raise with_absences(context, error)
+    cause = host_shortage(context, volume, _fewest_legs(context, volume)) or "not enough free space"
+    only = sector_size_note(context, volume) + class_note(volume.disk_class)
+    raise with_absences(context, NoSpaceError(f"{cause}: {needs} on {where}{only}", hint=hint))
 
 
 def affordable_space(
@@ -238,6 +238,11 @@ def _find(
     return None
 
 
+def _fewest_legs(context: PlanningContext, volume: Volume) -> int:
+    found = substitutes(volume.layout, volume.copies, usable_copies(context, volume))
+    return min(legs for legs, _ in found)
+
+
 def _fits_with_absent(
     context: PlanningContext, volume: Volume, sizes: list[PoolSpace], spaces: list[FreeSpace]
 ) -> bool:
@@ -275,7 +280,9 @@ def growth_error(
     if _fits_with_absent(context, volume, sizes, suitable(context, volume, context.free_spaces())):
         nodes = absent_nodes(context)
         return NoSpaceError(describe_absences(context, nodes), hint=absence_hint(context, nodes))
-    error = NoSpaceError("the disks have no free space", hint=f"{delete}enrol disks")
+    cause = host_shortage(context, class_choices(volume)[-1], _fewest_legs(context, volume))
+    cause = cause or f"the disks have no free space{sector_size_note(context, volume)}"
+    error = NoSpaceError(cause, hint=f"{delete}enrol disks")
     return with_absences(context, error)
 
 
