@@ -289,7 +289,9 @@ def test_rebuild_of_the_records_keeps_schedules_and_bases_and_ends_a_backup() ->
         await cluster.ask(requests.FinishRecovery())
         await cluster.until("nothing is left", 60, lambda: not leftovers(cluster))
         assert (await status_of(cluster)).at == "03:00"
+        await cluster.do(requests.VerifyBackups(volume="v", compare=True))
         await cluster.do(BACK_UP)
-        assert (target.backups[-1].grains, target.backups[-1].read_grains) == (contents(cluster), 6)
+        assert target.backups[-1].grains == contents(cluster)
+        assert target.backups[-1].read_grains == GRAINS  # the old records may have missed a repair
 
     simulate(body)
