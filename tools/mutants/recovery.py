@@ -126,7 +126,7 @@ MUTANTS = (
         "recovery-mirror-is-not-exported",
         "the manager lets a mirror use the head's own disk directly",
         _DESIRED,
-        ("return traits.needs_export or ", "return "),
+        ("if traits.needs_export or ", "if "),
         f"{_MIRROR}::test_a_head_reaches_its_own_disk_through_nbd",
     ),
     mutant(
