@@ -163,7 +163,8 @@ def _check(context: PlanningContext, node: NodeId) -> None:
 def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     """Records the new managers. The job continues until the hosts have reconnected."""
     cluster = context.records.the_cluster()
-    if set(request.managers) != set(cluster.new_managers) & context.records.nodes.keys():
+    wanted = set(cluster.new_managers) & context.records.nodes.keys()
+    if wanted and set(request.managers) != wanted:
         return  # the change was replaced or cancelled during its last step
     managers = request.managers if len(request.managers) > 1 else ()
     changed = msgspec.structs.replace(
