@@ -40,7 +40,7 @@ KERNEL_OPTIONS = (
     "console=ttyS0 root=/dev/vda rw mitigations=off tsc=reliable no_timer_check nokaslr "
     "random.trust_cpu=on audit=0 apparmor=0 cgroup_disable=memory raid=noautodetect "
     "net.ifnames=0 systemd.show_status=0 quiet panic=-1 norandmaps init_on_alloc=0 "
-    "randomize_kstack_offset=off cryptomgr.notests nowatchdog psi=0 lsm=capability"
+    "randomize_kstack_offset=off cryptomgr.notests nowatchdog psi=0 lsm=capability,landlock"
 )
 
 

@@ -58,7 +58,6 @@ mount_start() {
     bind_units
 }
 
-# Sets TYPE.
 # An object store must not take over a volume that was named by mistake. Part 0 is the index.
 check_part() {
     local id='????????????????????????????????' wanted="set $ADOPTED_PART"
@@ -70,6 +69,7 @@ check_part() {
     ((${#found[@]})) || fail "the volume is not this part of an object store: it has no $wanted"
 }
 
+# Sets TYPE.
 prepare_file_system() {
     local status=0 output
     if ! output=$(probe); then
