@@ -54,3 +54,33 @@ def test_append_only_keys_and_reclaiming_beside_an_older_head(
 
     monkeypatch.setattr(ObjectService, "digest", recorded)
     simulate(body)
+
+
+def test_only_a_command_after_the_upgrade_certifies_bucket_names(monkeypatch) -> None:
+    with_report = NodeStatus.with_report
+
+    def aged(status, report, *more):
+        return with_report(status, replace(report, version="0.4.0"), *more)
+
+    async def body(cluster: SimCluster) -> None:
+        async def wildcards_after(request, store="media"):
+            await cluster.do(request)
+            return [n for n in cluster.state_of(f"{store}-index").store.tls.names if "*" in n]
+
+        def change(**settings):
+            return requests.SetStore(store="media", **settings)
+
+        names = {"dns_names": ("s3.example",)}
+        assert await wildcards_after(new_store(head="n2", **names)) == []
+        assert await wildcards_after(change(**names)) == []
+        monkeypatch.setattr(NodeStatus, "with_report", with_report)
+        await cluster.do(new_store("reported", head="n1", address="192.0.2.22/24"))
+        assert await wildcards_after(change(address="192.0.2.30/24")) == []
+        assert await wildcards_after(change(**names)) == ["*.s3.example"]
+        assert await wildcards_after(change(address="192.0.2.31/24")) == ["*.s3.example"]
+        assert await wildcards_after(change(dns_names=())) == []
+        new = new_store("new", head="n1", address="192.0.2.21/24", **names)
+        assert await wildcards_after(new, "new") == ["*.s3.example"]
+
+    monkeypatch.setattr(NodeStatus, "with_report", aged)
+    simulate(body)

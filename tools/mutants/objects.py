@@ -15,6 +15,41 @@ _SETS = "tests/objects/test_sets.py"
 
 MUTANTS = (
     mutant(
+        "objects-unknown-host-is-path-style",
+        "a virtual-hosted request deletes an object of another bucket",
+        "vastskyd/objects/s3/server.py",
+        ("if is_hosted:", "if False:"),
+        "tests/objects/s3/test_addressing.py::test_bucket_below_an_unknown_name_is_refused",
+    ),
+    mutant(
+        "objects-stray-xml-text-ignored",
+        "a malformed lifecycle filter expires the whole bucket",
+        "vastskyd/objects/s3/documents.py",
+        ("if self.text.strip(_BLANKS):", "if False:"),
+        "tests/objects/s3/test_expectations.py::test_misplaced_prefix_does_not_expire_the_bucket",
+    ),
+    mutant(
+        "objects-form-fields-unchecked",
+        "the user of an upload form makes the object public",
+        "vastskyd/objects/s3/forms/policy.py",
+        ("if unchecked:", "if False:"),
+        "tests/objects/s3/test_forms.py::test_form_outside_its_policy_stores_nothing",
+    ),
+    mutant(
+        "objects-policy-element-ignored",
+        "a bucket is published without the policy's condition",
+        "vastskyd/objects/s3/policies.py",
+        ("if others := value.keys() - names:", "if others := set():"),
+        "tests/objects/s3/test_policies.py::test_unenforced_policy_is_not_stored",
+    ),
+    mutant(
+        "objects-subresource-unsigned",
+        "an upload URL can change the object's ACL or retention",
+        "vastskyd/objects/s3/signature_v2.py",
+        ("_SIGNED = SUBRESOURCES | ", "_SIGNED = "),
+        "tests/objects/s3/test_presigned.py::test_altered_version_2_url_is_refused",
+    ),
+    mutant(
         "objects-lock-ignored",
         "a locked version is deleted",
         "vastskyd/objects/index/versions.py",

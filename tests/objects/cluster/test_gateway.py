@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 import socket
+import ssl
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -16,11 +17,13 @@ from tests.free_port import free_port
 from tests.objects.certificates import create_tls
 from tests.objects.cluster.units import KEY, Volume, identity_of
 from tests.objects.gateways import SMALL, data_files, payload
+from tests.objects.s3.gateway import Response
 from tests.waiting import HANG_LIMIT_S, block_until
 from tools.cluster import s3_client
 from tools.cluster.checks import CheckError
 from vastskyd.manager.rules.store_certificates import internal_pair, new_ca, tls_pair
 from vastskyd.model.cluster.object_services import GatewayKey, SpreadService, TlsIdentity
+from vastskyd.model.cluster.stores import CertificateOrder
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.objects.index.database import now_ms
 from vastskyd.peers.store_ca import certify
@@ -113,6 +116,20 @@ def test_keys_and_certificates_change_without_a_restart(site, s3):
     with pytest.raises(DeviceError, match="not a PEM certificate"):
         site.index.wait_until_ready()
     site.index.client(alice, renewed.ca).list_buckets()
+
+
+def test_names_in_the_certificate_address_buckets(site, s3):
+    life = {"begins_s": time.time() - 3600, "ends_s": time.time() + 3600}
+    ca = certify(CertificateOrder(subject="ca", **life))
+    pair = certify(CertificateOrder(subject="s3", ca=ca, names=("s3.test", "*.s3.test"), **life))
+    s3.create_bucket(Bucket="hosted", ACL="public-read")
+    site.index.change(s3_identity=TlsIdentity(certificate=pair.certificate, key=pair.key))
+    site.index.wait_until_ready()
+    context = ssl.create_default_context(cadata=ca.certificate)
+    plain = socket.create_connection(("127.0.0.1", site.index.service.s3_port))
+    with context.wrap_socket(plain, server_hostname="hosted.s3.test") as connection:
+        connection.sendall(b"GET / HTTP/1.1\r\nHost: hosted.s3.test\r\n\r\n")
+        assert b"<Name>hosted</Name>" in Response(connection).body
 
 
 def test_requests_wait_for_the_index_and_for_a_set_at_their_new_addresses(site, s3, monkeypatch):

@@ -1,7 +1,11 @@
 """Which bucket and key a request names."""
 
+import socket
+
 import pytest
 
+from tests.objects.program.process import start
+from tests.objects.s3.gateway import WAIT_S, Response
 from vastskyd.objects.s3.target import parse_host
 
 NAMES = frozenset({"localhost", "example.com", "store.example.com"})
@@ -73,3 +77,12 @@ def test_encodings_of_the_copy_source(gateway, bucket, source, key):
         gateway.run(gateway.store.put(bucket, each, each))
     gateway.request("PUT", f"/{bucket}/copy", {"x-amz-copy-source": source.format(bucket)})
     assert gateway.request("GET", f"/{bucket}/copy").body == key
+
+
+def test_dns_name_option(tmp_path):
+    with (
+        start(tmp_path, "--dns-name", "S3.test") as program,
+        socket.create_connection(("127.0.0.1", program.port), WAIT_S) as connection,
+    ):
+        connection.sendall(b"GET /a/b HTTP/1.1\r\nHost: app.s3.test\r\n\r\n")
+        assert b"<BucketName>app</BucketName><Key>a/b</Key>" in Response(connection).body

@@ -83,6 +83,7 @@ def test_success_actions(gateway, s3, bucket):
         (None, {"policy": "e30="}, "SignatureDoesNotMatch"),
         (None, {"x-amz-checksum-crc32": "AAAAAA=="}, "BadDigest"),
         (None, {"x-ignore-a": "a" * 66000}, "MaxPostPreDataLengthExceededError"),
+        (None, {"x-ignore-a": "${filename}" * 5000}, "MaxPostPreDataLengthExceededError"),
         ({"acl": "private"}, {}, "AccessDenied"),
         (["starts-with", "$Content-Type", "a/"], {"Content-Type": "a/b, c/d"}, "AccessDenied"),
         (["content-length-range", 0, 3], {}, "EntityTooLarge"),
@@ -111,6 +112,12 @@ def test_unauthorized_form_stores_nothing(gateway, s3, bucket):
     ):
         assert post(gateway, bucket, encode(fields)).outcome == (403, "AccessDenied")
     assert is_empty(gateway, bucket)
+
+
+def test_form_of_an_append_only_key_cannot_overwrite(gateway, bucket):
+    client = gateway.client(AccessKey("form-appender", "secret-key", append_only=True))
+    body = encode(sign(client, bucket))
+    assert [post(gateway, bucket, body).status for _ in range(2)] == [204, 403]
 
 
 def test_malformed_form_stores_nothing(gateway, s3, bucket):

@@ -10,6 +10,7 @@ from vastskyd.manager.commands.service_checks import check_service_heads, checke
 from vastskyd.manager.commands.share_heads import choose_heads
 from vastskyd.manager.commands.volumes import attach_volume, create_volume
 from vastskyd.manager.rules.store_certificates import (
+    bucket_names,
     internal_pair,
     new_ca,
     renew_certificate,
@@ -253,7 +254,9 @@ def _record_store(
         name=request.name,
         ca=ca,
         internal=internal_pair(context, ca),
-        tls=tls_pair(context, ca, tls_names(context, dns_names, [index])),
+        tls=tls_pair(
+            context, ca, tls_names(context, dns_names, [index]) + bucket_names(context, dns_names)
+        ),
         new=isinstance(request, requests.CreateStore),
         index_url=url,
         locations=request.locations,

@@ -16,7 +16,7 @@ from vastskyd.manager.commands.store_creation import (
 from vastskyd.manager.commands.store_guards import check_adopted
 from vastskyd.manager.rules.deletion import check_no_clones
 from vastskyd.manager.rules.releases import older_release
-from vastskyd.manager.rules.store_certificates import renew_certificate
+from vastskyd.manager.rules.store_certificates import bucket_names, renew_certificate
 from vastskyd.manager.rules.store_removal import (
     begin_deletion,
     begin_release,
@@ -82,8 +82,9 @@ def set_store(context: PlanningContext, request: requests.SetStore) -> Job:
         _check_upgraded(context, "reclaiming space")
         changes["reclaimed_ms"] = int(context.wall_s * 1000)
     changed = put_settings(context, store, **changes)
-    if changed != store:
-        changed = renew_certificate(context, changed, exact=True)
+    wildcards = bucket_names(context, changed.settings.dns_names) if request.dns_names else ()
+    if changed != store or wildcards:
+        changed = renew_certificate(context, changed, exact=True, wildcards=wildcards)
     return _changed(context, store, changed, "has new settings")
 
 

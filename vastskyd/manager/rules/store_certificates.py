@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.store_status import is_level_2
 from vastskyd.manager.state.stores import Store, head_of, put_settings
 from vastskyd.model.cluster.object_services import OBJECTS_USER
 from vastskyd.model.cluster.records import Severity, Volume
@@ -65,11 +66,25 @@ def tls_names(
     return tuple(dict.fromkeys(filter(None, names)))
 
 
-def renew_certificate(context: PlanningContext, store: Store, *, exact: bool = False) -> Store:
+def bucket_names(context: PlanningContext, dns_names: tuple[str, ...]) -> tuple[str, ...]:
+    """Returns the wildcards for virtual-hosted requests.
+
+    A gateway of release 0.4.0 applies such a request to the wrong bucket, which only the lack of
+    a certificate prevents. It can outlive its head's upgrade, so only commands add wildcards.
+    """
+    if any(is_level_2(context, node) for node in context.records.nodes):
+        return ()
+    return tuple(f"*.{name}" for name in dns_names)
+
+
+def renew_certificate(
+    context: PlanningContext, store: Store, *, exact: bool = False, wildcards: tuple[str, ...] = ()
+) -> Store:
     """Replaces the S3 certificate if it lacks a name, or is not valid for another year. With
-    `exact`, a surplus name is also a reason."""
+    `exact`, a surplus name is also a reason. Existing wildcards are kept."""
     settings, tls = store.settings, store.settings.tls
     names = tls_names(context, settings.dns_names, store.volumes(context.records))
+    names += tuple(f"*.{n}" for n in settings.dns_names if f"*.{n}" in tls.names + wildcards)
     has_names = set(names) == set(tls.names) if exact else set(names) <= set(tls.names)
     if has_names and tls.begins_s <= context.wall_s < tls.ends_s - _RENEW_BEFORE_S:
         return store

@@ -56,7 +56,7 @@ def bucket_name(text: str) -> str:
 
 
 def dns_name(text: str) -> str:
-    hint = "write for example s3.example.com; wildcards are not supported"
+    hint = "write for example s3.example.com; its subdomains are included"
     return _matching(_DNS_NAME, text.lower() if text.isascii() else text, "a DNS name", hint)
 
 

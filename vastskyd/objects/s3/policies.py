@@ -51,8 +51,9 @@ def _object(value: object, *names: str) -> dict[str, object]:
 
 def _strings(parent: dict[str, object], name: str) -> list[str]:
     value = parent.get(name)
-    texts = value if isinstance(value, list) else [value]
-    if not (texts and all(isinstance(each, str) for each in texts)):
+    values = value if isinstance(value, list) else [value]
+    texts = [each for each in values if isinstance(each, str)]
+    if not texts or texts != values:
         raise _malformed(f"{name} must be a string or a list of strings")
     if any("${" in each for each in texts):
         raise _unenforced("A variable")

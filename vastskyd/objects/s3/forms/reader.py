@@ -11,7 +11,7 @@ FIELDS_BYTES_MAX = 64 * 1024
 
 _BOUNDARY = re.compile(r'multipart/form-data\s*;.*?\bboundary="?([ !#-:<-~]{1,200})', re.IGNORECASE)
 _DISPOSITION = re.compile(r"\r\ncontent-disposition:([^\r]*)", re.IGNORECASE)
-_PARAMETER = re.compile(r';\s*([\w*]+)=(?:"((?:\\"|[^"])*+)"|([^;\s]*))')
+_PARAMETER = re.compile(r';\s*([\w*]+)=(?:"((?:\\"|[^"])*)"|([^;\s]*))')
 
 
 class FormReader:
@@ -31,6 +31,7 @@ class FormReader:
         while part := await self._next_part():
             name, filename = part
             if name == "file":
+                self._count(len(filename) * "".join(fields.values()).count("${filename}"))
                 return {key: text.replace("${filename}", filename) for key, text in fields.items()}
             value = await self._text(self._delimiter)
             if fields.setdefault(name, value) != value:
