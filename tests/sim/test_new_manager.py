@@ -115,12 +115,11 @@ def test_legs_of_a_late_host_are_kept(cause: str) -> None:
 
     async def body(cluster: SimCluster) -> None:
         await cluster.create()
-        await cluster.attach(head="n1")
-        await cluster.detach()
+        if cause == "forced attach":
+            await cluster.attach(head="n1")
+            await cluster.detach()
         before = cluster.state_of("v").segments[0].legs
         late = max(cluster.state().disk_of(leg.extent).node for leg in before)
-        if cause != "forced attach":
-            await cluster.attach(head="n1")
         connect_late(cluster, late, 12)
         if cause == "forced attach":
             await cluster.attach(head="n1", force=True)
