@@ -75,4 +75,11 @@ MUTANTS = (
         ("        _remember(context, request, answer)", "        pass"),
         f"{_ASKED}::test_the_same_key_twice_is_done_once_also_by_the_next_manager",
     ),
+    mutant(
+        "command-acts-before-validation",
+        "a command acts on its valid names although another is mistaken",
+        "vastskyd/cli/batch.py",
+        ("if not any(isinstance(each, _MISTAKES) for each in errors):", "if True:"),
+        "tests/live/test_mistaken_arguments.py::test_nothing_changes",
+    ),
 )
