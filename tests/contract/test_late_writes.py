@@ -1,6 +1,8 @@
 """Tests a connection that ends while the storage host's disk still holds one of its writes."""
 
 import asyncio
+import mmap
+import os
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -123,9 +125,13 @@ async def test_connection_outlasts_held_writes_only_with_a_short_queue(
         server = exporting.server(HEAD)
         await exporting.exports.ensure_server(server)
         await exporting.exports.add(EXPORT, str(disk.path))
-        device, data = await connect(world, server, 1, timeout_s=0), b"x" * (512 << 10)
-        with ThreadPoolExecutor(32) as threads:
-            writes = [threads.submit(direct_io.write, device, 0, data) for _ in range(32)]
+        device = await connect(world, server, 1, timeout_s=0)
+        with (
+            direct_io.opened(device, os.O_WRONLY | os.O_DIRECT) as fd,
+            mmap.mmap(-1, 512 << 10) as data,
+            ThreadPoolExecutor(32) as threads,
+        ):
+            writes = [threads.submit(os.pwrite, fd, data, 0) for _ in range(32)]
             waiting = [asyncio.wrap_future(each) for each in writes]
             await asyncio.wait(waiting, timeout=8 * initiator.TCP_USER_TIMEOUT_MS / 1000)
             disk.go_on()
