@@ -242,7 +242,11 @@ done
 
 %changelog
 * Mon Dec 28 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.5.0-1
-- Raise the peer protocol to level 3
+- Fix the loss of acknowledged writes on shared volumes and clones with QEMU 10
+- Fix corrupt and unverified backups; add backup verify --compare
+- Let volumes fail over from Linux 6.19 or later to older kernels
+- Restrict hosts that have only the storage role
+- Add virtual-hosted addresses, POST uploads, policies and Object Lock to S3
 
 * Sun Dec 27 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
 - Add RAID 5 and RAID 6 across hosts, with online widening and conversion
