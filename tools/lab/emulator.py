@@ -264,7 +264,7 @@ def choose_accel(emulator: Emulator, image: Image) -> str:
         raise LabError(f"VASTSKY_LAB_ACCEL={wanted}: say tcg or kvm")
     if not os.access("/dev/kvm", os.R_OK | os.W_OK):
         return "tcg"
-    host = digest(Path("/proc/version"), Path("/proc/sys/kernel/random/boot_id"), image.release)
+    host = digest(Path("/proc/version"), Path("/proc/sys/kernel/random/boot_id"))
     known = cache_dir() / "accel.json"
     if known.exists() and (answer := read_json(known)).get("host") == host:
         return str(answer["accel"])
@@ -305,3 +305,4 @@ def kvm_boots(emulator: Emulator, image: Image, limit_s: float = 5) -> bool:
     finally:
         process.kill()
         process.wait()
+        process.stdout.close()
