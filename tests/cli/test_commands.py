@@ -197,7 +197,7 @@ DRY_RUNS = [
     ["objects", "change", "media", "--locations", "2"], ["objects", "delete", "media"],
     ["objects", "key", "remove", "media", "web"], ["objects", "spread", "media", "--off"],
     ["objects", "set", "add", "media", "1G"], ["objects", "set", "weight", "media", "1", "0"],
-    ["objects", "set", "remove", "media", "1"],
+    ["objects", "set", "remove", "media", "1"], ["objects", "reclaim", "media"],
     ["backup", "target", "add", "nas", "/mnt", "--password-file", PASSWORD_FILE],
     ["backup", "target", "remove", "nas"], ["backup", "create", "data"],
     ["backup", "schedule", "data", "--every", "1d"], ["backup", "verify", "data"],

@@ -63,7 +63,7 @@ def test_storage_hang_past_rebuild_delay(cluster: Cluster) -> None:
         victim = cluster.stores_of("two")[0]
         it.strike(cluster[victim].pause)
         it.says(
-            status=["volume three is degraded: .*no disk of another node has space"],
+            status=["volume three is degraded: .*no other storage host is available"],
             events=["leg-replaced"],
             noticed_after_s=NOTICED_S + 3,
         )

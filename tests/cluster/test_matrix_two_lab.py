@@ -105,7 +105,7 @@ def test_no_spare_left(cluster: Cluster) -> None:
         disks = list(guest.disks)
         it.strike(*(partial(guest.unplug_disk, disk) for disk in disks))
         it.says(
-            status=["volume three is degraded: .*no disk of another node has space"],
+            status=["volume three is degraded: .*no other storage host is available"],
             events=["disk-missing", "leg-lost"],
             noticed_after_s=NOTICED_S,  # two disks are pulled, one after the other
         )

@@ -135,7 +135,7 @@ async def test_connection_outlasts_held_writes_only_with_a_short_queue(
             waiting = [asyncio.wrap_future(each) for each in writes]
             await asyncio.wait(waiting, timeout=8 * initiator.TCP_USER_TIMEOUT_MS / 1000)
             disk.go_on()
-            errors = await asyncio.gather(*waiting, return_exceptions=True)
-        assert any(errors) != is_bounded
+            results = await asyncio.gather(*waiting, return_exceptions=True)
+        assert any(isinstance(each, OSError) for each in results) != is_bounded
         await world.kernel.initiator.disconnect(device)
         disk.close()

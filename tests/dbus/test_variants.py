@@ -185,6 +185,8 @@ def _values(hint: typing.Any, name: str) -> st.SearchStrategy[typing.Any]:
         return st.floats(0, 1e6)
     if hint is str or getattr(hint, "__supertype__", None) is str:
         return letters
+    if type(None) in typing.get_args(hint):
+        return st.none() | _values(typing.get_args(hint)[0], name)
     if typing.get_origin(hint) is tuple:
         inner = typing.get_args(hint)[0]
         return st.lists(_values(inner, name), max_size=3).map(tuple)

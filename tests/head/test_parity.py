@@ -25,7 +25,12 @@ from vastskyd.head.planning.actions import (
 )
 from vastskyd.head.planning.assembly import Plan, plan_volume
 from vastskyd.head.planning.observed import ObservedDevices
-from vastskyd.head.planning.parity_actions import AssembleParity, CreateParity, ResumeSync
+from vastskyd.head.planning.parity_actions import (
+    AssembleParity,
+    CreateParity,
+    FailParityIo,
+    ResumeSync,
+)
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.cluster.parity import Parity, array_number
 from vastskyd.model.cluster.records import Layout
@@ -201,6 +206,7 @@ def test_a_forced_teardown_holds_all_legs_before_it_fails_any() -> None:
         *[HoldLegIo] * 5,
         EndWriters,
         *[FailLegIo] * 5,
+        FailParityIo,
         UnmapVolume,
     ]
 
@@ -214,7 +220,7 @@ def test_the_journal_stops_last() -> None:
 def test_a_detach_does_not_write_the_journal_without_a_quorum() -> None:
     stalled = running(replace(STARTING, dead=(0,)))
     kinds = stalled.kinds(structs.replace(stalled.spec(), attached=False))
-    assert kinds == [*[HoldLegIo] * 4, *[FailLegIo] * 5, StopArray]
+    assert kinds == [*[HoldLegIo] * 4, *[FailLegIo] * 5, FailParityIo, StopArray]
 
 
 def test_a_released_array_and_its_journal_are_stopped() -> None:

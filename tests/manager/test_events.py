@@ -77,6 +77,8 @@ def made() -> Iterator[tuple[str, str]]:
                     keywords=keywords,
                 ):
                     yield from kinds_in([*args, *(each.value for each in keywords)])
+                case ast.Yield(value=ast.Tuple(elts=elements)) if "backup" in name:
+                    yield from kinds_in(elements[:1])
 
 
 def kinds_in(given: list[ast.expr]) -> Iterator[tuple[str, str]]:

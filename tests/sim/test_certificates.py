@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from contextlib import suppress
 
 import msgspec
 import pytest
@@ -11,6 +12,7 @@ from tests.sim.cluster import THREE_MANAGERS, TOGETHER
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CaStep
+from vastskyd.model.errors import NotLeadingError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import CA_LIFE_S, NODE_LIFE_S, ClusterCas
 from vastskyd.simulator import loop
@@ -117,8 +119,13 @@ def test_step_of_an_earlier_term_does_not_replace_the_shared_ca(monkeypatch) -> 
         await cluster.ask(requests.RenewCa())
         await cluster.until("the leader stalls", 30, lambda: stalled)
         first, shared = stalled[0], cluster.world.shared
-        await cluster.members[first].manager.hand_over()
-        await cluster.until("the renewal has ended", 3000, lambda: renewal_has_ended(cluster))
+
+        async def has_ended_elsewhere():
+            with suppress(NotLeadingError):  # it may win the election after etcd's restart
+                await cluster.members[first].manager.hand_over()
+            return renewal_has_ended(cluster)
+
+        await cluster.until("the renewal has ended", 3000, has_ended_elsewhere)
         await asyncio.sleep(60)
         renewed = shared_ca(cluster)
         while shared.leader != first:

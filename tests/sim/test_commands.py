@@ -157,7 +157,7 @@ def test_a_placement_is_explained_disk_by_disk() -> None:
         cluster.world.power_cut("s2")
         await cluster.until("it is missed", 30, lambda: _explained(cluster, asked, fits=False))
         why: views.Placement = await cluster.ask(asked)
-        assert "3 copies need disks" in why.reason
+        assert "3 copies need 3 storage hosts" in why.reason
         said = {str(disk.node): disk.reason for disk in why.disks}
         assert said["s2"] == "its node s2 is unreachable"
         assert said["s1"].startswith("has space")

@@ -105,7 +105,7 @@ def test_dead_host_is_removed_even_without_space_for_its_legs() -> None:
         job = await cluster.start_job(requests.RetireDisk(disk=DISK))
         await asyncio.sleep(5)
         said: views.JobList = await cluster.ask(requests.ShowJob(job=job.id))
-        assert "no other disk has space" in said.jobs[0].message
+        assert "no other storage host is available" in said.jobs[0].message
         assert "vastskyctl node remove s1" in said.jobs[0].message
         await remove(cluster, "s1")
         assert (await cluster.job(job)).state is JobState.DONE

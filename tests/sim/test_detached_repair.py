@@ -184,7 +184,8 @@ def test_repair_waits_for_space() -> None:
         await detached(cluster, copies=3)
         _, media = pull(cluster, "s1")
         said = (
-            "volume v is degraded: segment 0: 2 of 3 legs; without s1:/dev/disk/by-id/s1-0; no disk"
+            "volume v is degraded: segment 0: 2 of 3 legs; without s1:/dev/disk/by-id/s1-0;"
+            " no other storage host is available"
         )
         await cluster.until("it is said", 15, lambda: _says(cluster, said))
         await asyncio.sleep(5 * REST_S)

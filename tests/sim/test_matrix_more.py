@@ -263,7 +263,7 @@ def test_without_a_spare_it_is_degraded_and_says_so_until_a_disk_is_added() -> N
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 3)
         cluster.world.hosts["s1"].pull("s1-0")
-        await cluster.until("it is said", 12, lambda: _says(cluster, "no disk of another node"))
+        await cluster.until("it is said", 12, lambda: _says(cluster, "no other storage host"))
         await asyncio.sleep(60)
         assert await health(cluster, "degraded")
         cluster.world.hosts["s1"].insert(FakeMedia("added", 128 * MIB))

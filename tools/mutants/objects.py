@@ -158,7 +158,7 @@ MUTANTS = (
         "objects-fenced-gateway-answers",
         "a gateway that was left on a former head accepts revoked keys",
         "vastskyd/objects/cluster/gateway.py",
-        ("create_server(self._client_store)", "create_server(store)"),
+        ("create_server(self._client_store,", "create_server(store,"),
         f"{_SAFETY}::test_a_gateway_whose_volume_refuses_writes_does_not_answer",
     ),
     mutant(

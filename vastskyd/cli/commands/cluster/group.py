@@ -189,7 +189,7 @@ def set_(
         if copies_apart and not (options.dry_run or as_json):
             _warn_without_space(client)
         if trusted is False and not (options.dry_run or as_json):
-            say("next: `vastskyctl cluster backup`; older backups lack the sealing key", err=True)
+            say("next: `vastskyctl cluster backup FILE`; older ones lack the sealing key", err=True)
 
 
 def _warn_without_space(client: "Client") -> None:
