@@ -127,10 +127,17 @@ class Certifier:
         self._due = asyncio.Event()
         self._generation: Generation | None = None
 
+    @property
+    def leads(self) -> bool:
+        return self._manager.records is not None
+
     async def issue(
         self, node: NodeId, request: peer_requests.RenewCertificate
     ) -> peer_requests.Renewed:
         """Issues a new certificate for a node, which its session has authenticated."""
+        records = self._manager.records
+        if records is not None and self._unloaded_ca(records) is not None:
+            raise ConflictError("the new leader has not loaded the CA yet")
         self._issued_s[node] = self._clock.monotonic_s()
         if node == self._node:
             issued = self._issuer.issue(request.csr_pem, node, self._addresses, is_manager=True)
@@ -186,10 +193,17 @@ class Certifier:
 
     async def _load_shared_ca(self, records: ClusterState) -> None:
         """A new leader loads the CA from the records, because its own files may be outdated."""
+        generation = records.generation.get("manager")
+        if (texts := self._unloaded_ca(records)) is not None:
+            await self._ca.adopt(texts)
+        self._generation = generation
+
+    def _unloaded_ca(self, records: ClusterState) -> Mapping[str, str] | None:
+        """Returns the shared CA if this term has not loaded it yet."""
         generation, kept = records.generation.get("manager"), records.authority.get("ca")
         if generation != self._generation and kept is not None and shares_ca(records.the_cluster()):
-            await self._ca.adopt(kept.texts)
-        self._generation = generation
+            return kept.texts
+        return None
 
     async def _share_ca(self) -> None:
         """Stores the CA in the records, for the other managers. Raises ConflictError if the term

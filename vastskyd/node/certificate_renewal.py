@@ -165,6 +165,9 @@ class Certificates:
             return
         request = peer_requests.RenewCertificate(csr_pem=await self._own.csr_pem())
         if self._certifier is not None and self._managers.leader == self._node:
+            # A follower's CA may have been replaced. It is the last resort after an expiry.
+            if self._managers.are_several and not (self._certifier.leads or self.expiry_message()):
+                raise UnreachableError("no manager leads the cluster yet")
             renewed = await self._certifier.issue(self._node, request)
         else:
             answer = await self._peers.call(self._managers.leader, request, _ASK_TIMEOUT_S)
