@@ -323,7 +323,7 @@ def test_failing_disk_is_emptied_once_there_is_space() -> None:
         await asyncio.sleep(30)
         assert cluster.state().disks[disk].state is DiskState.FAILING
         assert data(cluster).legs == before
-        assert any("no other disk has space" in p for p in (await cluster.status()).problems)
+        assert any("no other storage host" in p for p in (await cluster.status()).problems)
         await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
         await cluster.until("it is empty", 200, lambda: not any(cluster.state().legs_on(disk)))
         await verify(cluster)
