@@ -139,6 +139,7 @@ def _show_one(
             ("Rack", view.rack),
             ("Capacity", _capacity(view)),
             ("vastskyd", view.version),
+            ("Kernel", view.kernel_fault),
             ("Keys", ", ".join(view.key_ids)),
             ("Volumes", ", ".join(f"{each.name} ({health(each)})" for each in volumes)),
             ("Standby for", f"{view.standby_for} volumes" if view.standby_for else ""),

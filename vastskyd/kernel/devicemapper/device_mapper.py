@@ -6,6 +6,7 @@ Nothing is cached: every call queries the kernel.
 import asyncio
 import contextlib
 import errno
+import mmap
 import os
 from collections.abc import Callable
 from functools import partial
@@ -45,6 +46,7 @@ REMOVE_TIMEOUT_S = 5.0
 _REMOVE_RETRY_S = 0.1
 KILL_TIMEOUT_S = 30.0
 UMOUNT_TIMEOUT_S = 20.0
+_PROBE = "vastskyd-alignment-probe"
 _STAT_WRITTEN = 6  # sectors written: Documentation/block/stat.rst
 
 # There is no control node, or no module for it.
@@ -118,6 +120,12 @@ class LinuxDeviceMapper:
 
     async def throttle_copies(self, percent: int) -> None:
         await self.ask("throttle mirrors", partial(copies.throttle, percent))
+
+    async def checks_alignment(self) -> bool:
+        try:
+            return await self.change(_PROBE, "read", _checks_alignment)
+        finally:
+            await self.remove(_PROBE)
 
     async def replace_with_error(self, name: str) -> None:
         await self.change(name, "replace with an error table", partial(_swap_for_error, name))
@@ -228,6 +236,19 @@ def _refuse_discards(device: str) -> None:
     limit = sysfs.BLOCK / Path(device).name / "queue" / "discard_max_bytes"
     if sysfs.attribute(limit) != "0":
         sysfs.write_attribute(limit, "0")
+
+
+def _checks_alignment() -> bool:
+    """Reads from an error target into a misaligned buffer. EIO shows that the request got there."""
+    device = active_table.ensure(_PROBE, _PROBE, tables.error(mmap.PAGESIZE), ioctl.INTERNAL)
+    descriptor = os.open(device, os.O_RDONLY | os.O_DIRECT)
+    try:
+        os.preadv(descriptor, [memoryview(mmap.mmap(-1, SECTOR_BYTES + 1))[1:]], 0)
+    except OSError as error:
+        return error.errno == errno.EINVAL
+    finally:
+        os.close(descriptor)
+    return False
 
 
 def _swap_for_error(name: str) -> None:

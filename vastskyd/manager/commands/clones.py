@@ -18,6 +18,7 @@ from vastskyd.manager.commands.snapshots import (
 from vastskyd.manager.rules.clones import with_clone, with_clone_segments
 from vastskyd.manager.rules.copy_changes import missing_bytes
 from vastskyd.manager.rules.releases import check_pools
+from vastskyd.manager.state.alignment import check_alignment
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
@@ -46,6 +47,7 @@ from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pools import CLONES_MAX, Pool
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
+    Role,
     Severity,
     Volume,
     VolumeState,
@@ -75,6 +77,10 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     check_pools(context, "a clone")
     check_copied(context, source, "be cloned")
     check_formatted(source, "be cloned")
+    heads = [node.id for node in context.records.nodes.values() if Role.HEAD in node.roles]
+    heads = heads if source.attachment is None else [source.attachment.head]
+    if all(context.node_status[head].lacks_alignment_check for head in heads):
+        check_alignment(context, source, heads)
     source, pool = ensure_pool(context, source)
     check_steps(source, pool)
     _check_count(source, pool)

@@ -14,6 +14,7 @@ from vastskyd.manager.rules.layout_changes import begin_change, new_legs_fit
 from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.rules.widening import widest
 from vastskyd.manager.state.absences import with_absences
+from vastskyd.manager.state.alignment import check_alignment, copy_obstacle
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.conversion_space import conversion_shortage
@@ -24,7 +25,7 @@ from vastskyd.manager.state.sector_sizes import sector_size_note
 from vastskyd.manager.state.shortage import class_note
 from vastskyd.model.api.requests import SetCopies, SetLayout
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
+from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check, uses_parity
 from vastskyd.model.cluster.records import (
     COPIES_MAX,
     DEFAULT_LAYOUT,
@@ -93,6 +94,11 @@ def _change(
         context.records.put(volume)
         return running[0] if running else _confirm(context, volume)
     changed = with_geometry(volume, copies, layout, auto_legs=auto_legs)
+    if any(each.layout for each in changed.segments) and (why := copy_obstacle(context, volume)):
+        raise ConflictError(why, hint="detach it first, or attach it on another head")
+    if not needs_alignment_check(volume):
+        on = volume.user_attachment()
+        check_alignment(context, changed, (on.head, *volume.standby) if on else volume.standby)
     for job in running:
         why = f"volume {volume.name}: superseded by a later request for {described(changed)}"
         context.fail_job(job, ConflictError(why))

@@ -8,6 +8,7 @@ from vastskyd.manager.rules.hand_over_checks import can_take_over
 from vastskyd.manager.rules.managers import managers_of
 from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.rules.uses import end_attach_jobs, withdraw_use
+from vastskyd.manager.state.alignment import check_alignment
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import live_uses, use_on, with_state, with_use
 from vastskyd.model.api.requests import SetShared
@@ -31,6 +32,7 @@ def set_shared(context: PlanningContext, request: SetShared) -> None:
         )
     changed = msgspec.structs.replace(volume, shared=request.shared)
     check_shared(context, changed)
+    check_alignment(context, changed, changed.standby if changed.shared else ())
     context.records.put(changed)
     message = f"volume {volume.name} is {'shared' if request.shared else 'no longer shared'}"
     context.event(Severity.INFO, "shared-set", volume.id, message)

@@ -19,7 +19,7 @@ from vastskyd.manager.rules.maintenance import maintenance_note
 from vastskyd.manager.rules.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.redundancy import rebuild_delay_s
 from vastskyd.manager.rules.scrub import undecided
-from vastskyd.manager.state import sector_sizes
+from vastskyd.manager.state import alignment, sector_sizes
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.leg_status import reachable
@@ -166,6 +166,10 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
             more = f" and {len(locked) - 1} more" if locked[1:] else ""
             message = f" lacks key {first.key_id}, and cannot unlock volume {first.name}{more}"
             yield problem("key-missing", message, load_hint(node.id))
+        if names := alignment.volumes_at_risk(context, node.id):
+            more = f" and {len(names) - 1} more" if names[1:] else ""
+            message = f": its kernel {alignment.FAULT}, which can hang volume {names[0]}{more}"
+            yield problem("kernel-unsafe", message, f"use other heads, or {alignment.HINT}")
 
 
 def rebuild_start_s(context: PlanningContext, node: Node) -> float:

@@ -35,6 +35,7 @@ from vastskyd.manager.rules.maintenance import (
     maintenance_note,
     maintenance_notes,
 )
+from vastskyd.manager.state import alignment
 from vastskyd.manager.state.capacity import explain_volume
 from vastskyd.manager.state.context import PlanningContext, names_of, node_paths, placement_policy
 from vastskyd.manager.state.disk_classes import check_class
@@ -231,6 +232,7 @@ def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
         free_bytes=space.free_bytes,
         allowed_units=node_status.report.head.allowed_units if node_status.report else (),
         key_ids=node_status.key_ids,
+        kernel_fault=alignment.NOTE if node_status.lacks_alignment_check else "",
     )
 
 

@@ -11,6 +11,7 @@ from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.migration import worst_leg
 from vastskyd.manager.rules.redundancy import answering_legs, remove_leg, start_rebuild
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
+from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import (
     PlanningContext,
     disk_name,
@@ -134,11 +135,13 @@ def change_note(context: PlanningContext, volume: Volume) -> str:
 
 
 def wait_for_space(context: PlanningContext, volume: Volume) -> str:
-    """Describes the free space that the volume's change waits for, or returns an empty string.
+    """Describes the space or head that the volume's change waits for, or returns an empty string.
 
     There was enough space when the change began.
     """
     for segment in volume.segments:
+        if segment.layout and not segment.change and (why := copy_obstacle(context, volume)):
+            return f"waits because {why}"
         if lacks_space_for_change(context, volume, segment):
             missing = volume.copies
         elif segment.layout is None and _lacks_leg(context, volume, segment):

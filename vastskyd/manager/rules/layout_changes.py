@@ -15,6 +15,7 @@ from collections import Counter
 import msgspec
 
 from vastskyd.manager.rules.redundancy import disks_of, is_gone, rebuild_jobs
+from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.geometry import with_own_layout
 from vastskyd.manager.state.leg_status import recorded_legs, volume_status
@@ -27,6 +28,7 @@ from vastskyd.manager.state.placement import (
     separation,
 )
 from vastskyd.manager.state.sector_sizes import class_choices, place_matching_leg
+from vastskyd.model.cluster.layouts import SINGLE_COPY
 from vastskyd.model.cluster.records import (
     AttachmentState,
     LayoutChange,
@@ -187,6 +189,8 @@ def _end(context: PlanningContext, volume_id: VolumeId, index: int, change: Layo
     elif (
         change.layout is not volume.layout
         or len(change.legs) != volume.copies
+        # A single copy, such as a clone's source, is not safe there without the change either.
+        or (copy_obstacle(context, volume) and volume.layout_of(segment) is not SINGLE_COPY)
         or any(
             is_gone(context, leg.extent) or _is_leaving(context, leg)
             for leg in _irreplaceable_legs(volume, change)
@@ -286,10 +290,10 @@ def _is_busy(
     segment: Segment,
     copied: Counter[DiskId] | None = None,
 ) -> bool:
-    """Returns whether another segment of the volume is being copied, or the segment's disks have
-    reached their limit of concurrent copies. `copied` is a current `_changes_per_disk`.
+    """Returns whether another segment of the volume is being copied, its head cannot copy, or the
+    segment's disks are at their limit of copies. `copied` is a current `_changes_per_disk`.
     """
-    if any(other.change is not None for other in volume.segments):
+    if any(other.change is not None for other in volume.segments) or copy_obstacle(context, volume):
         return True
     copied = _changes_per_disk(context) if copied is None else copied
     disks = disks_of(context, segment.in_sync())

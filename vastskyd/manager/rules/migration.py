@@ -14,6 +14,7 @@ import msgspec
 
 from vastskyd.manager.rules.layout_changes import begin_moves, new_legs_fit
 from vastskyd.manager.rules.redundancy import disks_of, remove_leg, start_rebuild
+from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.host_shortage import replacement_shortage
@@ -169,6 +170,7 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
             f"no other disk has space for the legs of {_names(full)}{sectors}, which continue to "
             "use it"
         )
+    messages += sorted({copy_obstacle(context, v) for v, s, _ in legs if s.parity} - {""})
     if idle:
         messages.append(
             f"the legs of {_names(idle)} are moved off it as soon as a head is available"

@@ -19,6 +19,7 @@ from vastskyd.manager.rules.migration import (
 )
 from vastskyd.manager.rules.redundancy import is_gone, remove_leg
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_down
+from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.marks import (
     Targets,
@@ -107,7 +108,7 @@ def why_unmovable(context: PlanningContext, volume: Volume, segment: Segment) ->
     if segment.change is None and lost is not None:
         node = context.node_of(lost.extent)
         return f"a leg{f' on {node}' if node else ''} has to be replaced first"
-    return ""
+    return copy_obstacle(context, volume) if segment.parity else ""
 
 
 def _needs_replacement(context: PlanningContext, leg: Leg) -> bool:

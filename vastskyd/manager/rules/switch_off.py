@@ -12,6 +12,7 @@ from vastskyd.manager.rules.migration import host_shortages, volumes_without_spa
 from vastskyd.manager.rules.redundancy import rebuild_bytes
 from vastskyd.manager.rules.transport_changes import is_switching
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
+from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
@@ -163,6 +164,8 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
         yield f"no other host has space for {_names(stuck)}{cause}"
     elif stuck:
         yield f"no other host has space for {_names(stuck)}; enrol disks or delete volumes"
+    copied = (v for v, s, _ in legs if s.parity or is_unmirrored(v, s))
+    yield from sorted({copy_obstacle(context, volume) for volume in copied} - {""})
     if moving:
         yield f"moving the legs of {_names(moving)} to other hosts"
 

@@ -10,6 +10,7 @@ from vastskyd.manager.rules.copy_changes import (
     with_geometry,
 )
 from vastskyd.manager.rules.layout_changes import new_legs_fit
+from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.conversion_space import conversion_shortage
 from vastskyd.manager.state.geometry import legs_for
@@ -35,7 +36,7 @@ def widen_volumes(context: PlanningContext) -> None:
             continue
         if volume.state is not VolumeState.AVAILABLE or volume.restoring or volume.growing:
             continue
-        if not is_changed(context, volume):
+        if not is_changed(context, volume) or copy_obstacle(context, volume):
             continue
         wider = widest(context, volume, volume.layout, volume.copies + 1)
         if wider is not None:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
-from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, uses_parity
+from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, needs_alignment_check, uses_parity
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
@@ -23,6 +23,7 @@ from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.state.reported_state import (
+    ALIGNMENT_CHECK,
     DiskStatus,
     ExtentCondition,
     ExtentStatus,
@@ -100,12 +101,14 @@ class NodeStatus(msgspec.Struct, frozen=True):
     def can_use(self, volume: Volume) -> bool:
         """Returns whether a head with this status supports the volume's layout and transport."""
         by = (Transport.NBD,) if self.report is None else self.report.transports
+        if volume.pool and volume.pool.clones and self.endangers(volume):
+            return False
         return self.knows_layouts_of(volume) and volume.transport in by
 
     def can_serve(self, volume: Volume) -> bool:
         """Returns whether a head with this status can use the volume and run its services."""
         serving = volume.serving
-        if not self.has_key_of(volume):
+        if not self.has_key_of(volume) or self.endangers(volume):
             return False
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
             return False
@@ -172,6 +175,14 @@ class NodeStatus(msgspec.Struct, frozen=True):
     def lacks_raid456(self) -> bool:
         """Whether the head's kernel cannot run arrays with parity. Storage hosts need none."""
         return self.report is not None and self.report.head.lacks_parity
+
+    @property
+    def lacks_alignment_check(self) -> bool:
+        return self.report is not None and ALIGNMENT_CHECK in self.report.head.kernel_lacks
+
+    def endangers(self, volume: Volume) -> bool:
+        """Returns whether a program on this head could hang the volume (alignment.py)."""
+        return self.lacks_alignment_check and needs_alignment_check(volume)
 
     @property
     def knows_pools(self) -> bool:

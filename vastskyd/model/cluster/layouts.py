@@ -80,6 +80,12 @@ def uses_parity(volume: Volume) -> bool:
     return bool(volume.journals or LAYOUTS[volume.layout].parity_legs)
 
 
+def needs_alignment_check(volume: Volume) -> bool:
+    """Returns whether its I/O reaches dm-multipath or dm-mirror before md, as a clone's does."""
+    layouts = {volume.layout, *(segment.layout for segment in volume.segments)}
+    return volume.shared or Layout.LINEAR in layouts or Layout.MIRROR in layouts
+
+
 def leg_length(volume: Volume, segment: Segment) -> int:
     """Returns the length of the extents of the segment's current legs."""
     traits = LAYOUTS[volume.layout_of(segment)]

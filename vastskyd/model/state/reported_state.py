@@ -16,6 +16,8 @@ from vastskyd.model.record import PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState
 from vastskyd.model.state.use_state import UseStatus
 
+ALIGNMENT_CHECK = "alignment-check"
+
 
 class DiskCondition(StrEnum):
     """A disk's condition as observed by its host."""
@@ -323,6 +325,7 @@ class HeadReportedState(SparseRecord):
         "networks": 2,
         "lacks_parity": 2,
         "uses": 2,
+        "kernel_lacks": 3,
     }
 
     volumes: tuple[VolumeStatus, ...] = ()
@@ -335,6 +338,8 @@ class HeadReportedState(SparseRecord):
     lacks_parity: bool = False
     """Its kernel does not have the module raid456."""
     uses: tuple[UseStatus, ...] = ()
+    kernel_lacks: tuple[str, ...] = ()
+    """What its kernel was found to lack, such as ALIGNMENT_CHECK."""
 
 
 class NodeReportedState(SparseRecord):

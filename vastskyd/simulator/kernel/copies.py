@@ -26,6 +26,9 @@ class FakeCopyDm(FakeMirrorDm):
         async with self._door.step("dm.throttle_copies"):
             self._kernel.copy_percent = percent
 
+    async def checks_alignment(self) -> bool:
+        return self._kernel.checks_alignment
+
     async def copy_status(self, name: ChangeName) -> CopyStatus:
         async with self._door.step("dm.copy_status"):
             block = self._own(name.dm_name(), name.dm_uuid())

@@ -26,6 +26,7 @@ class NodeView(Record):
         "free_bytes": 2,
         "allowed_units": 2,
         "key_ids": 2,
+        "kernel_fault": 3,
     }
 
     id: NodeId
@@ -68,6 +69,8 @@ class NodeView(Record):
     """The systemd units that the node may run for a volume, as it last reported `serve.units`."""
     key_ids: tuple[str, ...] = ()
     """The ids of the keys for encrypted volumes that the node has, as it last reported them."""
+    kernel_fault: str = ""
+    """What the head cannot run safely because of its kernel; empty if no fault was found."""
 
 
 class SmartView(Record):
