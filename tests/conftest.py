@@ -15,11 +15,15 @@ from hypothesis import HealthCheck, settings
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 
+from tests.rewriting import fixture_modules
+
 ROOT = Path(__file__).resolve().parent.parent
 VAGRANT = ROOT / "tests/vagrant"
 SHARED_CLUSTER = "tests/cluster"
 IN_CI = os.environ.get("CI", "").lower() in {"1", "true", "yes"}
 PACKAGE_LIMIT_S = 900
+
+pytest.register_assert_rewrite(*fixture_modules())
 
 # The same examples in every run. `--hypothesis-profile thorough` draws more, and new ones.
 settings.register_profile(

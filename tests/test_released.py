@@ -15,8 +15,8 @@ import msgspec
 import pytest
 
 from tests.fakes.etcd import one_member
-from tests.model.test_disk_metadata_codec import parity_slot
-from tests.peers.test_levels import name_in
+from tests.model.metadata_fixtures import parity_slot
+from tests.peers.level_fixtures import name_in
 from tests.samples import SAMPLES, lost, require_history, sample, since
 from tools.releases.history import RELEASES, run_python
 from tools.releases.samples import cluster, devices, interfaces, streams

@@ -3,14 +3,13 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
+from tests.backups.target_fixtures import FOLDER, SFTP
 from tests.requirements import require_program
-from vastskyd.model.backup_access import BackupAccess, BackupCredentials, check_access, target_kind
+from vastskyd.model.backup_access import BackupCredentials, check_access, target_kind
 from vastskyd.model.errors import InvalidError
 
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nAAAA\nBB==\n-----END CERTIFICATE-----\n"
-FOLDER = BackupAccess(url="/mnt/nas", password="hunter2")
 S3 = replace(FOLDER, url="s3:https://host/bucket", s3_access_key="id", s3_secret_key="hunter2")
-SFTP = replace(FOLDER, url="sftp:u@h:/p", ssh_key="PRIVATE KEY-----hunter2", ssh_known_hosts="h k")
 
 
 @pytest.mark.parametrize(

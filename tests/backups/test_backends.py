@@ -13,7 +13,7 @@ import time
 import pytest
 from msgspec.structs import replace
 
-from tests.backups.test_extract_command import extract
+from tests.backups.target_fixtures import extract
 from tests.backups.volume import PASSWORD, Volume, children, digest
 from tests.free_port import free_port
 from tests.objects.s3.gateway import KEY, Gateway

@@ -5,14 +5,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tests.backups.volume import PASSWORD, digest
-from tests.cli.conftest import runner
-from vastskyd.cli.main import main
+from tests.backups.target_fixtures import extract
+from tests.backups.volume import digest
 from vastskyd.model.api import views
-
-
-def extract(*arguments, password=PASSWORD):
-    return runner().invoke(main, ["backup", "extract", *arguments], input=f"{password}\n")
 
 
 @pytest.mark.long

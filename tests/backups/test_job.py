@@ -10,7 +10,7 @@ from threading import Event
 import msgspec
 import pytest
 
-from tests.backups.test_extract_command import extract
+from tests.backups.target_fixtures import extract
 from tests.backups.volume import VOLUME_ID, Volume
 from vastskyd.backups import job
 from vastskyd.backups.restic import Repository

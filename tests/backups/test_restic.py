@@ -5,7 +5,7 @@ import tempfile
 
 import pytest
 
-from tests.backups.test_access import SFTP
+from tests.backups.target_fixtures import SFTP
 from tests.backups.volume import PASSWORD, VOLUME_ID, Volume
 from tests.requirements import require_program, require_root
 from vastskyd.backups.failures import explain, message_of

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.cli.command_fixtures import as_program
 from tests.cli.conftest import answering, runner
-from tests.cli.test_commands import as_program
 from tests.dbus.private_bus import private_bus
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.cli.main import main

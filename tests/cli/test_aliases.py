@@ -3,9 +3,9 @@
 import click
 import pytest
 
+from tests.cli.command_fixtures import _command, _commands
 from tests.cli.conftest import Run, runner
-from tests.cli.test_commands import _command, _commands
-from tests.cli.test_terminal import complete
+from tests.cli.terminal_fixtures import complete
 from vastskyd.cli import aliases
 from vastskyd.cli.main import main
 

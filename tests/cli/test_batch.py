@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from tests.cli.conftest import Run
-from tests.cli.test_terminal import Terminal
+from tests.cli.terminal_fixtures import Terminal
 from tests.dbus.fake_cluster import FakeCluster, job
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState

@@ -7,10 +7,10 @@ import shlex
 import subprocess
 import sys
 
-import click
 import msgspec
 import pytest
 
+from tests.cli.command_fixtures import PROGRAM, WITHOUT_JSON, _command, _commands, as_program
 from tests.cli.conftest import Run, runner
 from tests.dbus.fake_cluster import (
     DISKS,
@@ -615,19 +615,6 @@ def test_without_a_bus(monkeypatch: pytest.MonkeyPatch) -> None:
     assert start_hint("see `systemctl status dbus`") in done.stderr
 
 
-PROGRAM = "from vastskyd.cli.main import main; main(prog_name='vastskyctl')"
-
-
-def as_program(*arguments: str, to: str = "/dev/null", **more: str) -> tuple[int, str]:
-    """Returns the exit status and the text on standard error."""
-    with open(to, "wb") as out:
-        done = subprocess.run(
-            [sys.executable, "-c", PROGRAM, *arguments], stdout=out, stderr=subprocess.PIPE,
-            text=True, env=os.environ | more, check=False,
-        )  # fmt: skip
-    return done.returncode, done.stderr
-
-
 @pytest.mark.usefixtures("cluster")
 @pytest.mark.parametrize(
     "arguments",
@@ -690,18 +677,6 @@ def test_unencodable_characters_are_replaced() -> None:
     assert as_program("volume", "show", "data", **latin) == (0, "")
 
 
-WITHOUT_JSON = {("top",)}
-
-
-def _commands(command: click.Command, path: tuple[str, ...] = ()) -> list[tuple[str, ...]]:
-    if not isinstance(command, click.Group):
-        return [path]
-    found = []
-    for name, below in command.commands.items():
-        found += _commands(below, (*path, name))
-    return found
-
-
 @pytest.mark.parametrize("path", _commands(main), ids=" ".join)
 def test_help_has_an_example(path: tuple[str, ...]) -> None:
     output = runner().invoke(main, [*path, "--help"]).output
@@ -751,11 +726,3 @@ def test_read_only_commands_have_watch(path: tuple[str, ...]) -> None:
     options = {name for param in _command(path).params for name in param.opts}
     assert ("--watch" in options) == (reads and path != ("job", "show"))
     assert "--json" in options
-
-
-def _command(path: tuple[str, ...]) -> click.Command:
-    command: click.Command = main
-    for name in path:
-        assert isinstance(command, click.Group)
-        command = command.commands[name]
-    return command

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from tests.cli.conftest import Run, runner
-from tests.cli.test_serve import service_view
+from tests.cli.serving_fixtures import service_view
 from tests.dbus.fake_cluster import CHANGES, SNAPSHOTS, VOLUMES, FakeCluster
 from vastskyd.cli.main import main
 from vastskyd.model.api import requests, views

@@ -2,37 +2,16 @@
 
 import ast
 import re
-import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
-import click
 import pytest
 
-from tests.cli.test_commands import _command, _commands
-from vastskyd.cli.main import main
+from tests.cli.command_fixtures import FORMATTED, refusal
 
 TOP = Path(__file__).resolve().parents[2]
 PAGES = sorted([*TOP.glob("*.md"), TOP / "packaging/vastskyd.toml", *(TOP / "docs").rglob("*.md")])
 MODULES = sorted((TOP / "vastskyd").rglob("*.py"))
-# Example values for placeholders that are not plain words.
-FILLED_IN = {"SIZE": "1G", "TIME": "1h"}
-TYPED_VALUES = {
-    "--layout": "raid5",
-    "--legs": "3",
-    "--role": "storage",
-    "--copies": "2",
-    "explain": "1G",
-    "grow x1": "1G",
-}
-TYPED_VALUES |= {"set remove x1": "1", "set weight x1": "1"}
-OPTIONS = {
-    option
-    for path in _commands(main)
-    for param in (*main.params, *_command(path).params)
-    for option in param.opts
-} | {"--help", "--version"}
-FORMATTED = "x1"  # replaces the values in an f-string
 
 
 def in_page(text: str) -> Iterator[str]:
@@ -91,35 +70,6 @@ def _parts(node: ast.AST) -> list[ast.expr]:
     if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
         return [] if "\b" in str(node.value.value) else [node.value]
     return []
-
-
-def refusal(line: str, *, mentioned: bool) -> str:
-    """Returns why the command is invalid, or an empty string. `mentioned` also accepts the name of
-    a command without its arguments, and of an option."""
-    for option, value in TYPED_VALUES.items():
-        line = line.replace(f"{option} {FORMATTED}", f"{option} {value}")
-    words = [FILLED_IN.get(word, word) for word in shlex.split(line)[1:]]
-    if words[:1] == ["--no-ask-password"]:
-        words = words[1:]
-    if words[:1] == ["COMMAND"] or not words:
-        return ""
-    if words[0].startswith("-"):
-        return "" if mentioned and words[0] in OPTIONS else f"there is no option {words[0]}"
-    command: click.Command = main
-    while isinstance(command, click.Group) and words:
-        name, *words = words
-        if name not in command.commands:
-            return f"there is no command {name}"
-        command = command.commands[name]
-    if mentioned and not words:
-        return ""
-    try:
-        command.make_context(command.name, words)
-    except click.exceptions.Exit:  # --help
-        return ""
-    except click.UsageError as error:
-        return error.format_message()
-    return ""
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)

@@ -8,7 +8,7 @@ import pytest
 from click.testing import Result
 from rich.console import Console
 
-from tests.cli.test_terminal import Terminal
+from tests.cli.terminal_fixtures import Terminal
 from tests.dbus.fake_cluster import DISKS, EVENTS, GIB, STATUS, VOLUMES, FakeCluster, job
 from vastskyd.cli.output.dashboard import Rates, Sample, page
 from vastskyd.cli.output.text import plain

@@ -3,12 +3,10 @@
 import re
 from pathlib import Path
 
-import click
 from msgspec import inspect
 
-from tests.cli.test_commands import WITHOUT_JSON, _command, _commands
+from tests.cli.command_fixtures import PRINTED
 from tools.docgen.json_types import type_word
-from vastskyd.cli.main import main
 from vastskyd.model.record import Record
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/reference/json.md"
@@ -19,19 +17,6 @@ def members(record: type[Record]) -> list[tuple[str, str]]:
     described = inspect.type_info(record)
     assert isinstance(described, inspect.StructType)
     return [(field.name, type_word(field.type)) for field in described.fields]
-
-
-def promised(command: click.Command) -> set[str]:
-    """Returns the types that the command's help names."""
-    text = (command.help or "").partition("With --json:")[2]
-    names = re.findall(r"\b[A-Z]\w+", re.split(r"\n\n|\f", text)[0])
-    assert names, "the help does not say what --json prints"
-    return set(names)
-
-
-PRINTED = {
-    " ".join(path): promised(_command(path)) for path in _commands(main) if path not in WITHOUT_JSON
-}
 
 
 def test_every_command_is_listed_with_its_types() -> None:

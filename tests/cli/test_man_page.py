@@ -6,8 +6,7 @@ from pathlib import Path
 import click
 import pytest
 
-from tests.cli.test_commands import _command, _commands
-from tests.cli.test_json_doc import PRINTED
+from tests.cli.command_fixtures import PRINTED, _command, _commands
 from vastskyd.cli import exit_codes
 from vastskyd.cli.main import main
 

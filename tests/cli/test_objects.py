@@ -12,7 +12,7 @@ from click.shell_completion import ShellComplete
 from msgspec.structs import replace
 
 from tests.cli.conftest import Run
-from tests.cli.test_share import changes
+from tests.cli.serving_fixtures import changes
 from tests.dbus.fake_cluster import SET, STORE, STORE_STATISTICS, FakeCluster, job
 from vastskyd.cli.main import main
 from vastskyd.cli.output.objects_top import Rates

@@ -3,7 +3,7 @@
 import click
 import pytest
 
-from tests.cli.test_commands import _command, _commands
+from tests.cli.command_fixtures import _command, _commands
 from tools.docgen.dbus_docs import argument_text
 from vastskyd.cli.field_docs import option_text
 from vastskyd.cli.main import main

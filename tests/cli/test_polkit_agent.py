@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.test_terminal import LIMIT_S, Terminal
+from tests.cli.terminal_fixtures import LIMIT_S, PERSON, Terminal
 from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.fake_polkit import FakePolkit
 from tests.dbus.private_bus import private_bus
@@ -23,18 +23,6 @@ from vastskyd.model.api import requests
 
 pytestmark = needs_root
 
-# As in tests.dbus.somebody_else.
-PERSON = """
-import ctypes, os, sys
-from vastskyd.cli import client
-from vastskyd.cli import polkit_agent
-from vastskyd.cli.output import progress_bar
-from vastskyd.cli.main import main
-polkit_agent.PROGRAM = {agent!r}
-polkit_agent.REGISTER_S, polkit_agent.END_S = {register_s}, {end_s}
-os.setgid({uid}); os.setuid({uid})
-main(prog_name="vastskyctl")
-"""
 # Logs its steps to a file, and writes "Password: " with the terminal's echo off, like pkttyagent.
 # It does so before it says that it is registered: polkit's answer, which comes at once, ends it.
 AGENT = """\

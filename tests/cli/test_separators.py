@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cli.conftest import Run
-from tests.cli.test_terminal import Terminal
+from tests.cli.terminal_fixtures import Terminal
 from tests.dbus.fake_cluster import FakeCluster
 
 

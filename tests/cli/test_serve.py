@@ -6,10 +6,11 @@ from click.shell_completion import ShellComplete
 from msgspec.structs import replace
 
 from tests.cli.conftest import Run
+from tests.cli.serving_fixtures import service_view
 from tests.dbus.fake_cluster import SERVED, VOLUMES, FakeCluster
 from vastskyd.cli.main import main
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.serving import ServiceKind, ServiceState
+from vastskyd.model.cluster.serving import ServiceState
 
 
 @pytest.mark.parametrize(
@@ -46,14 +47,6 @@ def test_only_given_settings_are_sent(
 def test_conflicting_options_are_refused(run: Run, cluster: FakeCluster, words: list[str]) -> None:
     assert run("volume", "serve", "data", *words).exit_code == 2
     assert not cluster.wanted
-
-
-def service_view(state: ServiceState, problem: str = "") -> views.ServiceView:
-    return views.ServiceView(
-        kind=ServiceKind.MOUNT, state=state, address="192.0.2.11/24", gateway="",
-        mount_point="/srv/vastsky/data", owner="db", units=("db.service",), clients=2,
-        problem=problem,
-    )  # fmt: skip
 
 
 def serving(cluster: FakeCluster, state: ServiceState, problem: str = "") -> views.ServiceView:

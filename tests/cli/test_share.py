@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from tests.cli.conftest import Run
+from tests.cli.serving_fixtures import changes
 from tests.dbus.fake_cluster import SHARE, FakeCluster, job
 from vastskyd.cli.completion import share_names, share_user_names
 from vastskyd.model.api import requests, views
@@ -17,11 +18,6 @@ from vastskyd.model.units import GIB
 ADDRESS = "192.0.2.10/24"
 CREATE = f"create data 4G --address {ADDRESS}"
 LAN = "192.0.2.0/24"
-
-
-def changes(cluster: FakeCluster) -> list[requests.ChangeRequest]:
-    acts = (each for each in cluster.wanted if isinstance(each, requests.ChangeRequest))
-    return [each for each in acts if not each.dry_run]
 
 
 @pytest.mark.parametrize(

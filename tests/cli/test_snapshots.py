@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from tests.cli.conftest import Run
-from tests.cli.test_terminal import changes, complete
+from tests.cli.terminal_fixtures import changes, complete
 from tests.dbus.fake_cluster import SNAPSHOTS, VOLUMES, WITH_SNAPSHOTS, FakeCluster
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import BusyError, NotFoundError

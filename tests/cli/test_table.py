@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from rich.cells import cell_len
 
 from tests.cli.conftest import Run
-from tests.cli.test_terminal import Terminal
+from tests.cli.terminal_fixtures import Terminal
 from tests.dbus.fake_cluster import VOLUMES, FakeCluster
 from vastskyd.cli.output.table import Column, fit, lay_out
 

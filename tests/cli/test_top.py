@@ -15,7 +15,7 @@ from rich.cells import cell_len
 from rich.console import Console
 
 from tests.cli.conftest import Run
-from tests.cli.test_terminal import Terminal
+from tests.cli.terminal_fixtures import Terminal
 from tests.dbus.fake_cluster import DISKS, EVENTS, GIB, NODES, STATUS, VOLUMES, FakeCluster, job
 from vastskyd.cli.output.dashboard import RATE_SAMPLES, Rates, Sample, page
 from vastskyd.model.cluster.jobs import Job, JobKind

@@ -9,7 +9,7 @@ from click.shell_completion import BashComplete
 from msgspec.structs import replace
 
 from tests.cli.conftest import Run
-from tests.cli.test_terminal import Terminal
+from tests.cli.terminal_fixtures import Terminal
 from tests.dbus.fake_backups import CLOUD, FAILING, FIRST, NAS, NIGHTLY, SECOND, UNREADABLE
 from tests.dbus.fake_cluster import VOLUMES, FakeCluster, job
 from vastskyd.cli.commands.backup import schedule

@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from tests.cli.conftest import Run
-from tests.cli.test_terminal import Terminal
+from tests.cli.terminal_fixtures import Terminal
 from tests.dbus.fake_cluster import FakeCluster
 from vastskyd.cli.output.wrap import stream_width, terminal_size, wrapped
 from vastskyd.model.errors import ConflictError

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.cluster.conftest import REBUILD_DELAY_S
+from tests.cluster.volume_fixtures import stands_alone
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
 
@@ -10,15 +11,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 HEAD, OTHER = "head2", "head1"
 MNT = "/mnt"
-
-
-def stands_alone(cluster: Cluster, *names: str) -> bool:
-    """Returns whether the clones have their own copies, and need no other volume."""
-    views = [cluster.volume(name) for name in names]
-    return all(
-        view.health == "redundant" and all(len(segment.legs) == 2 for segment in view.segments)
-        for view in views
-    )
 
 
 def test_a_clone_is_used_on_another_head_while_it_is_copied(cluster: Cluster) -> None:

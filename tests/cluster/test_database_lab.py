@@ -3,7 +3,7 @@ another head, loses its head's power, and is rolled back. Its own check passes e
 
 import pytest
 
-from tests.cluster.test_snapshots_lab import CHECK, DATABASE
+from tests.cluster.volume_fixtures import CHECK, DATABASE
 from tools.cluster.cluster import Cluster, eventually
 from tools.lab.guest import Guest
 

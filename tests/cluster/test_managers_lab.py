@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.cluster.apart.test_certificates_lab import has_other_ca, trusted
+from tests.cluster.apart.security_fixtures import has_other_ca, trusted
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.hosts import MANAGER
 

@@ -6,17 +6,13 @@ from functools import partial
 import pytest
 
 from tests.cluster.matrix import row
+from tests.cluster.volume_fixtures import FEW_SLOTS, RETURN_MOST_BYTES
 from tools.cluster.cluster import LAYOUT, Cluster, eventually
-from tools.cluster.hosts import MIB
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 
 # A leg is given up after 5 s without a path, a host 6 s after it was last heard of.
 NOTICED_S = 8.0
-FEW_SLOTS = 8
-"""Places that the writer writes to over and over: what comes back should be as little."""
-# Layout mirror fills a copy that returns from the beginning.
-RETURN_MOST_BYTES = 28 * MIB  # of 32; it counts what the program writes meanwhile, too
 
 
 def test_storage_power_cut(cluster: Cluster) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cluster.matrix import row
-from tests.cluster.test_matrix_storage_lab import FEW_SLOTS, RETURN_MOST_BYTES
+from tests.cluster.volume_fixtures import FEW_SLOTS, RETURN_MOST_BYTES
 from tools.cluster.cluster import Cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]

@@ -8,27 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.volume_fixtures import ADDRESS, PORTAL, connect
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.lab.download import download
-from tools.lab.guest import Guest
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
-ADDRESS = "10.77.0.200"
-PORTAL = f"{ADDRESS}:3260"
 BUSY = 4  # vastskyctl's exit code
-
-
-def connect(machine: Guest, served: dict[str, str]) -> str:
-    """Returns the machine's disk."""
-    record = f"iscsiadm -m node -T {served['target']} -p {PORTAL}"
-    settings = {"authmethod": "CHAP", "username": served["user"], "password": served["secret"]}
-    machine.run(f"iscsiadm -m discovery -t sendtargets -p {PORTAL}", 60)
-    for name, value in settings.items():
-        machine.run(f"{record} -o update -n node.session.auth.{name} -v {value}")
-    machine.run(f"{record} --login", 60)
-    link = f"/dev/disk/by-path/ip-{PORTAL}-iscsi-{served['target']}-lun-0"
-    return machine.run(f"udevadm wait --timeout=30 {link} && echo {link}", 60).stdout.strip()
 
 
 def test_a_machine_uses_a_volume_and_finds_it_after_a_failover(cluster: Cluster) -> None:

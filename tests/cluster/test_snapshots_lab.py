@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.cluster.volume_fixtures import CHECK, DATABASE
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
 from tools.lab.guest import Guest
@@ -13,27 +14,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 HEAD, OTHER = "head2", "head1"
 OLD = "/mnt/old"
-# Adds rows one by one, and notes how many are committed. Only with EXTRA a commit outlasts a power
-# cut that follows at once: then the directory is synced after the journal was deleted.
-DATABASE = """
-import sqlite3, sys
-db = sqlite3.connect("/mnt/db", isolation_level=None)
-db.execute("PRAGMA synchronous = EXTRA")
-db.execute("CREATE TABLE IF NOT EXISTS t (n INTEGER PRIMARY KEY, text TEXT)")
-while True:
-    db.execute("INSERT INTO t (text) VALUES (hex(randomblob(500)))")
-    print(db.execute("SELECT max(n) FROM t").fetchone()[0], file=open("/run/rows", "w"))
-"""
-# On a copy: a database that was written to has a journal to play back.
-CHECK = """
-import shutil, sqlite3
-for name in ("db", "db-journal"):
-    try: shutil.copy(f"{old}/{{name}}", f"/run/{{name}}")
-    except FileNotFoundError: pass
-db = sqlite3.connect("/run/db")
-assert db.execute("PRAGMA integrity_check").fetchone() == ("ok",)
-print(db.execute("SELECT max(n) FROM t").fetchone()[0])
-"""
 
 
 @contextmanager

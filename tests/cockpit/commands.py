@@ -1,6 +1,6 @@
 """Checks the equivalent command that a dialog shows."""
 
-from tests.cli.test_documented_commands import refusal
+from tests.cli.command_fixtures import refusal
 from tests.cockpit.browser import Browser
 
 

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 
 from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
+from tests.cockpit.flow_fixtures import create
 from tests.cockpit.scripted_cluster import ScriptedCluster
-from tests.cockpit.test_flows import create
 from tests.dbus.fake_backups import FIRST, UNREADABLE
 from vastskyd.model.api import requests, views
 from vastskyd.model.backup_access import BackupCredentials

@@ -1,32 +1,19 @@
 """End-to-end workflows on the page, against a simulated cluster."""
 
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Iterator
 from functools import partial
-from typing import Any
 
 import pytest
 
 from tests.cockpit.browser import KEYS
 from tests.cockpit.conftest import SPEED, Show
+from tests.cockpit.flow_fixtures import create
 from vastskyd.manager.state.context import DEAD_S, Policy
 from vastskyd.model.api import requests, views
-from vastskyd.model.ids import NodeId
-from vastskyd.model.units import MIB
 from vastskyd.simulator.live.cluster import THREE_HOSTS, LiveCluster
 from vastskyd.simulator.live.hardware import add_disk
 from vastskyd.simulator.live.host import SimulatedHost
 from vastskyd.simulator.live.loop import fast_forward
-
-
-def create(name: str, attached: str = "") -> Callable[[LiveCluster], Coroutine[Any, Any, None]]:
-    """Returns an action that creates a volume with two copies, and optionally attaches it."""
-
-    async def act(cluster: LiveCluster) -> None:
-        await cluster.run_job(requests.CreateVolume(name=name, size_bytes=40 * MIB, copies=2))
-        if attached:
-            await cluster.run_job(requests.AttachVolume(volume=name, head=NodeId(attached)))
-
-    return act
 
 
 async def disks_of(cluster: LiveCluster, volume: str) -> list[str]:

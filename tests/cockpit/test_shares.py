@@ -4,7 +4,7 @@ import pytest
 
 from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
-from tests.cockpit.test_flows import create
+from tests.cockpit.flow_fixtures import create
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.nt_hash import nt_hash

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.config.test_config import WRONG, mistakes, written_files
+from tests.config.settings_fixtures import WRONG, mistakes, written_files
 from vastskyd.config.check import Mistake, Setting, check_text
 from vastskyd.config.files import read
 from vastskyd.config.pasted import plain

@@ -14,6 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.config.settings_fixtures import EVERYTHING, WRONG, mistakes, written_files
 from vastskyd.config.check import Setting, check_text
 from vastskyd.config.files import load, read
 from vastskyd.config.settings import (
@@ -34,23 +35,6 @@ from vastskyd.model.units import GIB
 EXAMPLE = Path(__file__).parents[2] / "packaging" / "vastskyd.toml"
 
 
-def written_files(tmp_path: Path, text: str, **drop_ins: str) -> Path:
-    path = tmp_path / "vastskyd.toml"
-    path.write_text(text)
-    directory = tmp_path / "vastskyd.toml.d"
-    directory.mkdir()
-    for name, content in drop_ins.items():
-        (directory / f"{name}.toml").write_text(content)
-    return path
-
-
-def mistakes(path: Path) -> list[str]:
-    """Returns the lines of the error of `load`, with paths relative to the file's directory."""
-    with pytest.raises(InvalidError) as caught:
-        load(path)
-    return caught.value.message.replace(f"{path.parent}/", "").splitlines()
-
-
 def keys(of: type[Record] = Config, prefix: str = "") -> Iterator[str]:
     for field in msgspec.structs.fields(of):
         if isinstance(field.type, type) and issubclass(field.type, Record):
@@ -60,53 +44,6 @@ def keys(of: type[Record] = Config, prefix: str = "") -> Iterator[str]:
 
 
 # --- what is accepted -------------------------------------------------------------------------
-
-EVERYTHING = """
-state_dir = "/srv/state"
-runtime_dir = "/run/other"
-roles = ["storage", "head"]
-addresses = ["10.0.1.7", "fd00::7"]
-port = 99
-rack = "r12"
-log_level = "debug"
-auto_enroll = ["/dev/disk/by-id/nvme-A*", "/dev/disk/by-path/pci-0000:01:*"]
-[timeouts]
-leg_timeout_s = 7
-heartbeat_s = 1.5
-dead_after_s = 9
-rebuild_delay_s = 0
-failover_delay_s = 1
-[rebuild]
-per_disk = 2
-rate_min_kib_s = 0
-rate_max_kib_s = 4096
-[scrub]
-interval_h = 0
-[zeroing]
-rate_max_kib_s = 0
-[smart]
-interval_s = 60
-reallocated = 0
-pending = 2
-media_errors = 3
-wear_percent = 80
-temperature_c = 70
-forget_d = 7
-[placement]
-segment_max = "1.5T"
-data_encryption = "none"
-[xmlrpc]
-listen = ["10.0.1.7"]
-port = 8891
-allow = ["10.0.1.0/24"]
-[serve]
-units = ["my-db@main.service"]
-
-[metrics]
-listen = ["10.0.1.7"]
-port = 8895
-allow = ["10.0.1.0/24"]
-"""
 
 
 def test_no_file_means_the_defaults(tmp_path: Path) -> None:
@@ -340,10 +277,6 @@ def test_all_mistakes_of_all_files_are_reported(tmp_path: Path) -> None:
     ]  # fmt: skip
 
 
-WRONG = {
-    "state_dir": "x", "runtime_dir": 3, "roles": ["x"], "addresses": ["x"], "port": -1,
-    "rack": "?", "log_level": "x", "auto_enroll": ["/dev/sda"],
-} | {key: "?" for key in EFFECTS if "." in key}  # fmt: skip
 VALID = {key: Config().value_of(key) for key in EFFECTS if key != "roles"}
 
 

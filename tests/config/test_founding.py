@@ -5,6 +5,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from tests.config.settings_fixtures import HERE, ROUTE, found, single
 from tests.fakes.addresses import FakeAddresses
 from tests.kernel.calls_here import CallsHere
 from vastskyd.config.settings import Config
@@ -22,21 +23,10 @@ from vastskyd.peers.join_token import JoinToken
 from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.store.sqlite import SqliteStore
 
-ROUTE = "10.20.30.40"
-HERE = FakeAddresses("10.0.0.1", "169.254.7.7", ROUTE, "10.0.1.1", "fe80::1", routed=ROUTE)
-
 
 @pytest.fixture
 def config(tmp_path: Path) -> Config:
     return Config(state_dir=str(tmp_path / "state"))
-
-
-def single(**members: object) -> InitCluster:
-    return InitCluster(name="", node="n1", single=True, **members)  # type: ignore[arg-type]
-
-
-def found(config: Config, request: InitCluster, here: FakeAddresses = HERE) -> Identity:
-    return bootstrap.init_cluster(config, SystemClock(), request, Credentials(None), here)
 
 
 def copies_apart(config: Config) -> FailureDomain:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.config.test_founding import found, single
+from tests.config.settings_fixtures import found, single
 from tests.store.small import file_system
 from vastskyd.config.settings import Config
 from vastskyd.manager.state.cluster_state import load

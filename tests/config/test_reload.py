@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tests.config.test_config import EVERYTHING
+from tests.config.settings_fixtures import EVERYTHING
 from tests.fakes.addresses import FakeAddresses
 from tests.kernel.calls_here import CallsHere
 from vastskyd.config.files import load, read

@@ -13,8 +13,11 @@ import pytest
 import pytest_asyncio
 
 from tests.contract.world import World
+from tests.rewriting import fixture_modules
 
 _IN_GUEST = os.environ.get("VASTSKY_CONTRACT_WORLD") == "lab"
+if _IN_GUEST:  # a guest has no tests/conftest.py
+    pytest.register_assert_rewrite(*fixture_modules())
 
 # By name: a guest has no tests.sim.
 _WORLD = "tests.contract.lab_world" if _IN_GUEST else "tests.sim.contract_world"

@@ -5,7 +5,7 @@ import contextlib
 import random
 from collections.abc import Callable
 
-from tests.contract.test_md import ALL_S, VOLUME
+from tests.contract.md_fixtures import ALL_S, VOLUME
 from tests.contract.world import World
 from vastskyd.model import device_names
 from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity, array_number

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.contract.test_mirror import BLOCK, OTHER, held, leg_name
+from tests.contract.mirror_fixtures import BLOCK, OTHER, held, leg_name
 from tests.contract.world import World
 from vastskyd.model.device_names import ChangeName, VolumeDeviceName
 from vastskyd.model.errors import NotFoundError

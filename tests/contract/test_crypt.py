@@ -3,42 +3,25 @@
 import msgspec
 import pytest
 
-from tests.contract.test_mirror import BLOCK, OTHER
-from tests.contract.test_thin_pools import DATA, NAME, SIZE, UUID, VOLUME, Pooled, patiently, shown
-from tests.contract.test_thin_pools import make_pooled as make_legs
+from tests.contract.mirror_fixtures import BLOCK, OTHER
+from tests.contract.pool_fixtures import (
+    CIPHER,
+    DATA,
+    NAME,
+    OTHER_KEY,
+    SIZE,
+    UUID,
+    VOLUME,
+    make_cipher,
+    pooled,
+    shown,
+    unlocked,
+)
 from tests.contract.world import World
-from vastskyd.model.cluster.keys import HEADER_BYTES, id_of_key, make_key
+from vastskyd.model.cluster.keys import HEADER_BYTES, id_of_key
 from vastskyd.model.device_names import CipherName, SnapshotDeviceName, snapshot_dm_name
 from vastskyd.model.errors import DamagedError, DeniedError
 from vastskyd.model.units import MIB
-from vastskyd.ports.crypt import CryptTable
-from vastskyd.ports.devicemapper import LinearTarget
-
-KEY, OTHER_KEY = make_key("1" * 64), make_key("2" * 64)
-CIPHER = CipherName(VOLUME, None, 1)
-
-
-async def make_cipher(world: World) -> tuple[Pooled, CryptTable]:
-    """Returns the legs, and the table for a cipher device without a header."""
-    legs = await make_legs(world)
-    await world.kernel.crypt.store_key(KEY)
-    parts, ensure = (LinearTarget(legs.legs[0], 0, SIZE),), world.kernel.dm.ensure_linear
-    below = await ensure(CIPHER.dm_name(), CIPHER.dm_uuid(), parts, public=False)
-    return legs, CryptTable(below, SIZE - HEADER_BYTES, id_of_key(KEY))
-
-
-async def unlocked(world: World, table: CryptTable, sector_bytes: int = 512) -> str:
-    await world.kernel.crypt.format(table.below, table.key_id, sector_bytes)
-    await world.kernel.crypt.ensure(DATA, UUID, table)
-    return (await shown(world, DATA)).device
-
-
-async def pooled(world: World, legs: Pooled, table: CryptTable) -> None:
-    """Moves the cipher device onto a pool."""
-    await patiently(lambda: legs.pools.write_metadata(NAME, legs.table(SIZE), SIZE))
-    await legs.pools.ensure_pool(NAME, legs.table(SIZE), new=False)
-    await legs.pools.ensure_thin(CIPHER.dm_name(), CIPHER.dm_uuid(), NAME, 0, SIZE, writable=True)
-    await world.kernel.crypt.ensure(DATA, UUID, msgspec.structs.replace(table, discards=True))
 
 
 @pytest.mark.parametrize("sector_bytes", [512, 4096])

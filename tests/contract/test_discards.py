@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.contract import test_crypt
 from tests.contract.lab_world import aside
-from tests.contract.test_thin_pools import NAME as POOL
-from tests.contract.test_thin_pools import SIZE, WHOLE, make_pooled
+from tests.contract.pool_fixtures import NAME as POOL
+from tests.contract.pool_fixtures import SIZE, WHOLE, make_cipher, make_pooled, unlocked
+from tests.contract.pool_fixtures import pooled as move_onto_pool
 from tests.contract.world import World
 from vastskyd.model.device_names import VolumeDeviceName, volume_dm_name
 from vastskyd.model.ids import VolumeId
@@ -54,9 +54,9 @@ async def test_discards_free_space_in_the_thin_pool(world: World) -> None:
 
 
 async def test_encrypted_volume_passes_discards_only_to_a_pool(world: World) -> None:
-    legs, table = await test_crypt.make_cipher(world)
-    device = await test_crypt.unlocked(world, table)
+    legs, table = await make_cipher(world)
+    device = await unlocked(world, table)
     assert largest_discard(device) == 0
-    await test_crypt.pooled(world, legs, table)
+    await move_onto_pool(world, legs, table)
     await aside(f"blkdiscard --offset {MIB} --length {2 * MIB} {device}")
     assert (await legs.pools.pool_status(POOL)).used_bytes == SIZE - 2 * MIB

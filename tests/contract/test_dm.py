@@ -1,41 +1,19 @@
 """Tests what the port for device-mapper promises."""
 
 import asyncio
-from collections.abc import Callable
 
 import pytest
 
+from tests.contract.dm_fixtures import BLOCK, MIB, SIZE, VOLUME, device_of, eventually, held, told
 from tests.contract.world import World
 from vastskyd.model import device_names
 from vastskyd.model.device_names import LegName, VolumeDeviceName
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
-from vastskyd.model.ids import ExtentId, VolumeId
-from vastskyd.ports.devicemapper import DmDevice, LinearTarget, PathCondition
+from vastskyd.model.ids import ExtentId
+from vastskyd.ports.devicemapper import LinearTarget, PathCondition
 
-MIB = 1024 * 1024
-SIZE = 8 * MIB
-VOLUME = VolumeId("0123456789abcdef01234567")
 EXTENT = ExtentId("00000000000000e1")
 LEG = LegName(VOLUME, 0, EXTENT, 1)
-BLOCK = bytes(range(256)) * 16
-
-# Longer than the kernel takes to try a path, shorter than anything it gives up by itself.
-HELD_S = 1.5
-
-
-async def eventually(so: Callable[[], bool]) -> None:
-    async with asyncio.timeout(10):
-        while not so():  # noqa: ASYNC110 - a process's end, nobody tells
-            await asyncio.sleep(0.05)
-
-
-async def device_of(world: World, name: str) -> DmDevice | None:
-    return next((d for d in await world.kernel.dm.devices() if d.name == name), None)
-
-
-async def held(io: "asyncio.Future[None]") -> bool:
-    done, _ = await asyncio.wait([io], timeout=HELD_S)
-    return not done
 
 
 async def test_an_extent_is_its_range_of_the_disk(world: World) -> None:
@@ -340,11 +318,3 @@ async def test_path_failure_signals_a_change(world: World) -> None:
     await world.kernel.dm.stop_queueing(LEG)
     with pytest.raises(OSError):
         await asyncio.wait_for(write, 10)
-
-
-async def told(world: World, timeout_s: float) -> bool:
-    """Returns whether wait_change returned well before its time limit."""
-    loop = asyncio.get_running_loop()
-    start_s = loop.time()
-    await world.kernel.wait_change(timeout_s)
-    return loop.time() - start_s < timeout_s * 0.9

@@ -6,25 +6,16 @@ from collections.abc import AsyncIterator
 import pytest
 
 from tests.contract.exports_world import WORLDS, ExportsWorld
+from tests.contract.nbd_fixtures import EXTENT1, EXTENT2, HEAD1, HEAD2, export
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError
-from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
-
-HEAD1, HEAD2 = NodeId("head1"), NodeId("head-2")
-EXTENT1, EXTENT2 = ExtentId("1" * 16), ExtentId("2" * 16)
 
 
 @pytest.fixture(params=sorted(WORLDS))
 async def world(request: pytest.FixtureRequest) -> AsyncIterator[ExportsWorld]:
     async with WORLDS[request.param]() as found:
         yield found
-
-
-def export(
-    head: NodeId = HEAD1, extent: ExtentId = EXTENT1, epoch: int = 1, key: str = "a"
-) -> Export:
-    return Export(head, extent, epoch, f"{extent}-{key * 32}")
 
 
 async def serve(world: ExportsWorld, *exports: Export) -> None:

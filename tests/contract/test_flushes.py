@@ -1,6 +1,6 @@
 """Tests that a program's flush reaches the disks through all devices between."""
 
-from tests.contract.test_md import LEG_SIZE, SIZE, Stack
+from tests.contract.md_fixtures import LEG_SIZE, SIZE, Stack
 from tests.contract.world import World
 from vastskyd.model import device_names
 from vastskyd.model.device_names import LegName, PathName, VolumeDeviceName

@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from tests.contract.lab_world import aside
-from tests.contract.test_mirror import leg_name
-from tests.contract.test_thin_pools import DATA, NAME, make_pooled, shown
+from tests.contract.mirror_fixtures import leg_name
+from tests.contract.pool_fixtures import DATA, NAME, make_pooled, shown
 from tests.contract.world import World
 from vastskyd.kernel.call_client import CallClient
 from vastskyd.kernel.call_worker import start

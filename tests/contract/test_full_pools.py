@@ -5,8 +5,8 @@ from functools import partial
 
 import pytest
 
-from tests.contract.test_mirror import BLOCK, OTHER, held
-from tests.contract.test_thin_pools import (
+from tests.contract.mirror_fixtures import BLOCK, OTHER, held
+from tests.contract.pool_fixtures import (
     DATA,
     METADATA,
     NAME,

@@ -8,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.contract.exports_world import qemu_world
-from tests.contract.test_nbd import until_dead
+from tests.contract.nbd_fixtures import until_dead
 from tests.contract.world import World
 from tests.transports.holding_disk import SIZE_BYTES, HoldingDisk
-from tests.transports.test_end_paths import over_socket
+from tests.transports.socket_fixtures import over_socket
 from vastskyd.kernel import direct_io
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.device_names import LegName, PathName

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.contract.test_dm import BLOCK, MIB, SIZE, VOLUME, device_of, eventually, held
+from tests.contract.dm_fixtures import BLOCK, MIB, SIZE, VOLUME, device_of, eventually, held
 from tests.contract.world import World
 from vastskyd.head.planning.actions import UnmapVolume
 from vastskyd.head.planning.use_actions import CreateUse, FailLink, MapUse, ReleaseBase, SetUpLink

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.contract.lab_world import aside
-from tests.contract.test_md import BLOCK, FAR, MIB, OTHER, SIZE, UUID, Stack
+from tests.contract.md_fixtures import BLOCK, FAR, MIB, OTHER, SIZE, UUID, Stack
 from tests.contract.world import World
 from vastskyd.kernel.md import mdadm
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES

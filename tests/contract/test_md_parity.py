@@ -5,6 +5,9 @@ import os
 
 import pytest
 
+from tests.contract.md_fixtures import ALL_S
+from tests.contract.md_fixtures import PAUSE_S as CLEAN_S
+from tests.contract.parity_fixtures import assert_stays_paused, started
 from tests.contract.parity_stack import (
     IN_SYNC,
     JOURNAL_UUID,
@@ -14,29 +17,12 @@ from tests.contract.parity_stack import (
     ParityStack,
     is_settled,
 )
-from tests.contract.test_md import ALL_S
-from tests.contract.test_md import PAUSE_S as CLEAN_S
 from tests.contract.world import World
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.units import MIB
 from vastskyd.ports.md import MemberState, ParityGeometry
 
-# Longer than any sync of these arrays takes.
-PAUSE_S = 2.0
-
 both_levels = pytest.mark.parametrize("geometry", [RAID5, RAID6], ids=["raid5", "raid6"])
-
-
-async def started(world: World, geometry: ParityGeometry = RAID5) -> ParityStack:
-    stack = ParityStack(world, geometry)
-    await stack.start()
-    return stack
-
-
-async def assert_stays_paused(stack: ParityStack, action: str) -> None:
-    await asyncio.sleep(PAUSE_S)
-    array = await stack.shown()
-    assert (array.paused, array.sync_action, array.sync_done_bytes) == (True, action, 0)
 
 
 @both_levels

@@ -2,8 +2,8 @@
 
 import struct
 
+from tests.contract.md_fixtures import BLOCK, Stack
 from tests.contract.parity_stack import ParityStack
-from tests.contract.test_md import BLOCK, Stack
 from vastskyd.kernel.md import superblock
 from vastskyd.ports.md import MemberState
 

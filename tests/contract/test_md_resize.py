@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.contract.test_md import BLOCK, MIB, Stack
+from tests.contract.md_fixtures import BLOCK, MIB, Stack
 from tests.contract.world import World
 from vastskyd.model.errors import BusyError
 from vastskyd.ports.md import MemberState

@@ -7,6 +7,8 @@ import time
 import pytest
 
 from tests.contract.lab_world import LabWorld, aside
+from tests.contract.md_fixtures import ALL_S
+from tests.contract.parity_fixtures import PAUSE_S, assert_stays_paused, started
 from tests.contract.parity_stack import (
     IN_SYNC,
     JOURNAL_UUID,
@@ -16,9 +18,7 @@ from tests.contract.parity_stack import (
     ParityStack,
     is_settled,
 )
-from tests.contract.test_md import ALL_S
-from tests.contract.test_md_parity import PAUSE_S, assert_stays_paused, started
-from tests.contract.test_udev import assert_left_alone
+from tests.contract.udev_fixtures import assert_left_alone
 from tests.contract.world import World
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.md import arrays, attributes, mdadm, windows

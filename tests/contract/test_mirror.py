@@ -4,20 +4,16 @@ import asyncio
 
 import pytest
 
+from tests.contract.mirror_fixtures import BLOCK, OTHER, VOLUME, held, leg_name
 from tests.contract.world import World
 from vastskyd.model.device_names import LegName, MirrorName
 from vastskyd.model.errors import NotFoundError
-from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.ports.devicemapper import MirrorStatus, MirrorTable
 
 SIZE = 8 * MIB
 LEG_SIZE = MD_DATA_OFFSET_BYTES + SIZE
-VOLUME = VolumeId("0123456789abcdef01234567")
 NAME = MirrorName(VOLUME, 0, 1)
-BLOCK = bytes(range(256)) * 16
-OTHER = BLOCK[::-1]
-HELD_S = 1.5
 
 
 class Legs:
@@ -73,20 +69,11 @@ class Legs:
         await self._dm.ensure_leg(leg_name(leg), (self.disks[leg],), LEG_SIZE)
 
 
-def leg_name(number: int) -> LegName:
-    return LegName(VOLUME, 0, ExtentId(f"00000000000000e{number}"), 1)
-
-
 async def make_legs(world: World, count: int = 2) -> Legs:
     disks = await world.make_legs(count, LEG_SIZE)
     ensure = world.kernel.dm.ensure_leg
     devices = [await ensure(leg_name(n), (disk,), LEG_SIZE) for n, disk in enumerate(disks)]
     return Legs(world, disks, tuple(devices))
-
-
-async def held(io: "asyncio.Future[None]") -> bool:
-    done, _ = await asyncio.wait([io], timeout=HELD_S)
-    return not done
 
 
 async def test_all_legs_have_what_was_acknowledged(world: World) -> None:

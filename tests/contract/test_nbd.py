@@ -6,46 +6,17 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from tests.contract.world import Served, World
+from tests.contract.nbd_fixtures import LEG, MIB, PATH, alive, connect, until_dead
+from tests.contract.world import World
 from vastskyd.model.cluster.records import Encryption
-from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.errors import DeniedError, NotFoundError, UnreachableError
-from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.ids import NodeId
 from vastskyd.ports.devicemapper import PathCondition
 from vastskyd.ports.transport import LegPath
 
-MIB = 1024 * 1024
 SIZE = 8 * MIB
-EXTENT = ExtentId("00000000000000e1")
-PATH = PathName(EXTENT, 3, 0)
-LEG = LegName(VolumeId("0123456789abcdef01234567"), 0, EXTENT, 3)
 BLOCK = bytes(range(256)) * 16
 BOTH = pytest.mark.parametrize("encryption", [Encryption.NONE, Encryption.TLS])
-
-# A dead link is known after 3 s of a waiting request, or 2 s of silence; then a second more.
-DEAD_S = 15.0
-
-
-async def connect(world: World, served: Served, path: PathName = PATH) -> str:
-    return await world.kernel.initiator.connect(
-        path,
-        served.endpoint,
-        served.export_name,
-        served.encryption,
-        served.server,
-        served.source_address,
-    )
-
-
-async def until_dead(world: World, device: str) -> None:
-    async with asyncio.timeout(DEAD_S):
-        while await alive(world, device):
-            await world.kernel.wait_change(1.0)
-
-
-async def alive(world: World, device: str) -> bool:
-    (found,) = [d for d in await world.kernel.initiator.paths() if d.device == device]
-    return found.alive
 
 
 @BOTH

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.contract.suite_fixtures import SUITES
 from tools.lab.bytecode import compile_tree
 from tools.lab.guest import Disk, Guest, Result
 from tools.lab.lab import Lab
@@ -23,6 +24,7 @@ SHIPPED = (
     "tests/free_port.py",
     "tests/idle_time_loop.py",
     "tests/requirements.py",
+    "tests/rewriting.py",
     "tests/waiting.py",
     "tests/contract",
     "tests/transports",
@@ -33,34 +35,6 @@ SHIPPED = (
 )
 # All pure Python: this host's copies serve the guest's newer Python as well.
 RUNNER = ("pytest", "pytest-asyncio", "pluggy", "iniconfig", "packaging")
-# By area, then by guest: each guest has one CPU, and they should finish at about the same time.
-SUITES = {
-    "md": (
-        "contract/test_md.py",
-        "contract/test_flushes.py contract/test_md_resize.py contract/test_md_bad_blocks.py"
-        " contract/test_md_portable.py",
-    ),
-    "parity": ("contract/test_md_parity.py", "contract/test_md_windows.py"),
-    "dm": (
-        "contract/test_dm.py contract/test_dm_taken.py contract/test_links.py",
-        "contract/test_mirror.py contract/test_copying.py contract/test_alignment.py",
-    ),
-    "thin": (
-        "contract/test_thin_pools.py",
-        "contract/test_full_pools.py contract/test_crypt.py",
-        "contract/test_frozen_volumes.py contract/test_discards.py",
-    ),
-    "transports": (
-        "contract/test_nbd.py contract/test_exports.py transports/test_systemd_lab.py"
-        " contract/test_use_servers.py",
-        "contract/test_kernel_targets.py contract/test_served_volumes.py"
-        " contract/test_slow_disk.py contract/test_late_writes.py",
-    ),
-    "disks": (
-        "contract/test_disks.py contract/test_smart.py contract/test_write_cache.py",
-        "contract/test_udev.py",
-    ),
-}
 TIMEOUT_S = 900
 # A test takes seconds, and up to a minute where the machine is busy. One that hangs says where, and
 # ends the run.

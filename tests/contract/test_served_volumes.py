@@ -15,7 +15,7 @@ import pytest_asyncio
 from msgspec.structs import replace
 
 from tests.contract.lab_world import LabWorld, aside
-from tests.contract.test_mirror import held
+from tests.contract.mirror_fixtures import held
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import DeviceError

@@ -9,7 +9,7 @@ from typing import cast
 import pytest
 
 from tests.contract.lab_world import LabWorld, aside
-from tests.contract.test_nbd import LEG, MIB, alive, connect
+from tests.contract.nbd_fixtures import LEG, MIB, alive, connect
 from tests.contract.world import Served, World
 from vastskyd.ports.devicemapper import PathCondition
 from vastskyd.transports.nbd import netlink, queue_limits

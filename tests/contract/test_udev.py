@@ -10,11 +10,12 @@ from pathlib import Path
 import pytest
 
 from tests.contract.lab_world import TLS, aside
+from tests.contract.md_fixtures import LEG_SIZE, SIZE, UUID, Stack
+from tests.contract.nbd_fixtures import connect, until_dead
 from tests.contract.parity_stack import ParityStack, devices
-from tests.contract.test_md import LEG_SIZE, SIZE, UUID, Stack
-from tests.contract.test_nbd import connect, until_dead
-from tests.contract.test_thin_pools import NAME as POOL
-from tests.contract.test_thin_pools import make_pooled
+from tests.contract.pool_fixtures import NAME as POOL
+from tests.contract.pool_fixtures import make_pooled
+from tests.contract.udev_fixtures import assert_left_alone, properties
 from tests.contract.world import World
 from tests.waiting import until
 from vastskyd.kernel.call_client import CallClient
@@ -38,20 +39,6 @@ ONE_PARTITION = (bytes(446) + _ENTRY + bytes(48) + b"\x55\xaa").ljust(4096, b"\0
 
 def real(link: str) -> str:
     return os.path.realpath(link)
-
-
-async def properties(device: str) -> dict[str, str]:
-    text = await aside(f"udevadm settle && udevadm info --query=property --name={device}")
-    return dict(line.split("=", 1) for line in text.splitlines())
-
-
-async def assert_left_alone(device: str) -> None:
-    told = await properties(device)
-    assert told["SYSTEMD_READY"] == "0"
-    assert told["VASTSKY_INTERNAL"] == "1"
-    assert told["DM_UDEV_DISABLE_OTHER_RULES_FLAG"] == "1"
-    assert not {"ID_FS_TYPE", "ID_FS_USAGE", "ID_FS_UUID", "ID_PART_TABLE_TYPE"} & told.keys()
-    assert "/disk/" not in told.get("DEVLINKS", "")
 
 
 async def test_a_stack_as_udev_sees_it(world: World) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest_asyncio
 
 from tests.contract.lab_world import LabWorld, aside
-from tests.contract.test_md import BLOCK, OTHER, UUID, Stack
+from tests.contract.md_fixtures import BLOCK, OTHER, UUID, Stack
 from vastskyd.kernel.md import superblock
 from vastskyd.model.device_names import extent_dm_name, extent_dm_uuid
 from vastskyd.model.ids import ExtentId

@@ -1,6 +1,5 @@
 """Tests vastskyctl's connection against dbus-daemon, and against buses that misbehave."""
 
-import io
 import os
 import socket
 import threading
@@ -10,13 +9,12 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from dbus_next._private.unmarshaller import Unmarshaller
 from dbus_next.constants import MessageFlag
-from dbus_next.message import Message
 
+from tests.dbus.message_fixtures import as_received
 from tests.dbus.private_bus import private_bus
 from tests.waiting import HANG_LIMIT_S
-from vastskyd.dbus.blocking_connection import BlockingConnection, Call, _serialize
+from vastskyd.dbus.blocking_connection import BlockingConnection, Call
 
 LIMIT_S = HANG_LIMIT_S
 SHORT_S = 0.2
@@ -35,11 +33,6 @@ def address(tmp_path: Path) -> Iterator[str]:
 
 def to_bus(member: str, signature: str = "", *body: object) -> Call:
     return Call(BUS, "/org/freedesktop/DBus", BUS, member, signature, body)
-
-
-def as_received(call: Call) -> Message:
-    """Returns the call as the daemon's library parses it."""
-    return Unmarshaller(io.BytesIO(_serialize(call, 1))).unmarshall()
 
 
 def test_answers_errors_and_signals(address: str) -> None:

@@ -12,8 +12,8 @@ from dbus_next.message import Message
 from tests.dbus.client_bus import ClientBus
 from tests.dbus.conftest import Call
 from tests.dbus.fake_cluster import FakeCluster
+from tests.dbus.message_fixtures import call_of
 from tests.dbus.somebody_else import LIMIT_S
-from tests.dbus.test_disconnect import call_of
 from vastskyd.dbus import change_signals
 from vastskyd.dbus.interfaces import MANAGER
 from vastskyd.dbus.object_paths import ROOT

@@ -1,8 +1,8 @@
 """Clients may cache a constant property forever, so no operation may change one."""
 
 from tests.sim.cluster import TOGETHER, SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_recover import lose, recover
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.dbus.interfaces import INTERFACES, JOB, OF_KIND
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef, ref_of
 from vastskyd.model.api import requests

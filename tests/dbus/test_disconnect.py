@@ -10,6 +10,7 @@ from dbus_next.message import Message
 from tests.dbus.client_bus import ClientBus
 from tests.dbus.conftest import Call
 from tests.dbus.fake_cluster import FakeCluster
+from tests.dbus.message_fixtures import call_of
 from tests.dbus.somebody_else import LIMIT_S
 from tests.waiting import until
 from vastskyd.dbus.interfaces import JOB, MANAGER
@@ -18,13 +19,6 @@ from vastskyd.dbus.server import DbusServer
 from vastskyd.model.api import requests
 
 WAITS = 20
-
-
-def call_of(path: str, interface: str, member: str, signature: str, body: list[Any]) -> Message:
-    return Message(
-        destination=BUS_NAME, path=path, interface=interface, member=member, signature=signature,
-        body=body,
-    )  # fmt: skip
 
 
 async def disconnect(bus: MessageBus, calls: list[asyncio.Task[Any]]) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.dbus.fake_cluster import FakeCluster
+from tests.dbus.policy_fixtures import ACTIONS, PROJECT, placeholders
 from tests.dbus.private_bus import private_bus
 from tests.dbus.somebody_else import Call, call_as_nobody, needs_root, reachable_directory
 from vastskyd.dbus.interfaces import INTERFACES, OF_KIND
@@ -17,9 +18,7 @@ from vastskyd.dbus.polkit_actions import Action
 from vastskyd.dbus.server import serve
 from vastskyd.model.api import requests
 
-PROJECT = Path(__file__).resolve().parents[2]
 POLICY = PROJECT / "packaging/org.vastsky.Vastsky1.conf"
-ACTIONS = PROJECT / "packaging/org.vastsky.vastsky1.policy"
 NAMES = {
     "nodes": "m1",
     "disks": "store2:/dev/sdc",
@@ -86,10 +85,6 @@ def test_security_guide_names_every_method_of_every_action() -> None:
         expected[method.action].add(method.name)
         expected[Action.DESTROY_DATA] |= {f"{method.name} with `{o}`" for o in method.destroys}
     assert {action: set(names.split(", ")) for action, names in rows} == expected
-
-
-def placeholders(text: str) -> set[str]:
-    return set(re.findall(r"\$\(([^)]*)\)", text))
 
 
 @pytest.mark.parametrize("catalogue", sorted((PROJECT / "po").glob("*.po")), ids=lambda po: po.stem)

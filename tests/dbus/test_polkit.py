@@ -13,7 +13,7 @@ from dbus_next.signature import Variant
 from tests.dbus.client_bus import ClientBus
 from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.fake_polkit import FakePolkit
-from tests.dbus.test_policy import ACTIONS, placeholders
+from tests.dbus.policy_fixtures import ACTIONS, placeholders
 from tests.waiting import until
 from vastskyd.dbus import authorization
 from vastskyd.dbus.interfaces import INTERFACES, MANAGER, OF_KIND

@@ -15,8 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.test_polkit_agent import PERSON
-from tests.cli.test_terminal import Terminal
+from tests.cli.terminal_fixtures import PERSON, Terminal
 from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.password_dialogue import dialogues_of_nobody
 from tests.dbus.private_bus import private_bus

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from msgspec import inspect
 
 from tests.dbus.fake_cluster import EVENTS, NODES, STATUS, VOLUMES, job
-from tests.dbus.test_blocking_connection import as_received
+from tests.dbus.message_fixtures import as_received
 from tools.docgen.record_docs import all_records
 from vastskyd.dbus.blocking_connection import Call
 from vastskyd.dbus.interface_types import ANSWERS

@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.head.test_assembly import Stack, device, dropped
+from tests.head.stack_fixtures import Stack, device, dropped
 from vastskyd.head.planning.actions import AddMember, RemoveMember, ResizeArray, ThawArray
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.state.quorum import may_acknowledge

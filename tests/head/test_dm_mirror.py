@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from tests.head.test_assembly import AWAY, BEHIND, EPOCH, IN, JOIN, VOLUME, Stack, device, extent
+from tests.head.stack_fixtures import AWAY, BEHIND, EPOCH, IN, JOIN, VOLUME, Stack, device, extent
 from vastskyd.head.observer import stacks_in
 from vastskyd.head.planning.actions import (
     Connect,

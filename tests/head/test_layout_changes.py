@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import msgspec
 
-from tests.head.test_assembly import EPOCH, IN, JOIN, SIZE, VOLUME, Stack, device, extent
+from tests.head.stack_fixtures import EPOCH, IN, JOIN, SIZE, VOLUME, Stack, device, extent
 from vastskyd.head.planning.actions import (
     Action,
     Connect,

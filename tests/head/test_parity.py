@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from tests.head.test_assembly import AWAY, BEHIND, EPOCH, IN, JOIN, VOLUME, Stack, device, extent
+from tests.head.stack_fixtures import AWAY, BEHIND, EPOCH, IN, JOIN, VOLUME, Stack, device, extent
 from vastskyd.head.observer import stacks_in
 from vastskyd.head.planning.actions import (
     Action,

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import msgspec
 
-from tests.head.test_assembly import IN, VOLUME, Stack
+from tests.head.stack_fixtures import IN, VOLUME, Stack
 from tests.instructions import Instructions
 from vastskyd.head.planning.assembly import plan_volume
 from vastskyd.head.planning.observed import ObservedDevices

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.calls_here import CallsHere
+from tests.kernel.device_fixtures import waiting_locks
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel import direct_io
 from vastskyd.kernel.direct_io import BLOCK_BYTES
@@ -41,13 +42,6 @@ def device(tmp_path: Path) -> str:
     path = tmp_path / "disk"
     path.write_bytes(b"x" * 16 * BLOCK_BYTES)
     return str(path)
-
-
-def waiting_locks(path: str) -> int:
-    """Returns the number of locks on the file that are waiting."""
-    inode = f":{os.stat(path).st_ino} "
-    lines = Path("/proc/locks").read_text().splitlines()
-    return sum("->" in line and inode in line for line in lines)
 
 
 def zero_file(fd: int, offset_bytes: int, length_bytes: int) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tests.kernel.test_md_superblock import CAPTURED, UUID
+from tests.kernel.device_fixtures import CAPTURED, UUID
 from vastskyd.kernel.md import attributes, lost_writes, superblock
 from vastskyd.model.units import MIB
 

@@ -5,17 +5,25 @@ import pytest
 from msgspec.structs import replace
 
 from tests.manager.desired_states import desired_states
-from tests.manager.test_reconcile import (
+from tests.manager.reconcile_fixtures import (
     ACTIVE,
     BEHIND,
     HEAD,
     IN,
+    OTHER,
     OUT,
     VOLUME,
+    attachment,
     cluster,
+    disconnect,
     extent_id,
     head_statuses,
     new_context,
+    on_extent,
+    statuses_of,
+    storage,
+    two_heads,
+    volume_of,
 )
 from vastskyd.manager.rules.attachment import attach_on, begin_detach
 from vastskyd.manager.rules.reconcile import reconcile
@@ -23,54 +31,16 @@ from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.cluster.records import (
-    Attachment,
     AttachmentState,
     DiskState,
     Leg,
     LegState,
     Node,
     Role,
-    Volume,
 )
 from vastskyd.model.ids import DiskId, NodeId
-from vastskyd.model.state.reported_state import ExtentStatus
 
-OTHER = NodeId("h2")
 FENCING, ATTACHING = AttachmentState.FENCING, AttachmentState.ATTACHING
-AWAY_S = 1000.0
-
-
-def storage(number: int) -> NodeId:
-    return NodeId(f"s{number}")
-
-
-def on_extent(node_status: NodeStatuses, number: int, *, epoch: int) -> None:
-    """Makes the storage host of a leg report this epoch."""
-    (status,) = node_status[storage(number)].extents.values()
-    after: ExtentStatus = msgspec.structs.replace(status, epoch=epoch)
-    node_status[storage(number)] = replace(node_status[storage(number)], extents={after.id: after})
-
-
-def disconnect(node_status: NodeStatuses, *nodes: NodeId, reached_by: NodeId | None = None) -> None:
-    for node in nodes:
-        node_status[node] = replace(
-            node_status[node], online=False, reached_by=reached_by, since_s=-AWAY_S
-        )
-
-
-def two_heads(legs: int, attachment: AttachmentState = AttachmentState.ATTACHED) -> Transaction:
-    transaction = Transaction(cluster((IN,) * legs, attachment))
-    addresses = ("10.0.0.8", "10.0.1.8")
-    transaction.put(
-        Node(id=OTHER, roles=(Role.HEAD,), addresses=addresses, port=8884, export_port=10810)
-    )
-    return transaction
-
-
-def statuses_of(legs: int) -> NodeStatuses:
-    node_status = head_statuses((ACTIVE,) * legs)
-    node_status[OTHER] = replace(node_status[OTHER], online=True)
-    return node_status
 
 
 def move_to_other(legs: int, node_status: NodeStatuses, *, forced: bool = False) -> PlanningContext:
@@ -80,18 +50,8 @@ def move_to_other(legs: int, node_status: NodeStatuses, *, forced: bool = False)
     return context
 
 
-def volume_of(context: PlanningContext) -> Volume:
-    return context.records.volumes[VOLUME]
-
-
 def legs_of(context: PlanningContext) -> tuple[Leg, ...]:
     return volume_of(context).segments[0].legs
-
-
-def attachment(context: PlanningContext) -> Attachment:
-    found = volume_of(context).attachment
-    assert found is not None
-    return found
 
 
 # --- the epoch --------------------------------------------------------------------------------

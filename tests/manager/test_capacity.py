@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.manager.test_placement import ON_HOSTS, failure_domains_of, sizes, spaces
+from tests.manager.placement_fixtures import ON_HOSTS, failure_domains_of, sizes, spaces
 from vastskyd.manager.state.capacity import (
     VOLUME_MIN_BYTES,
     explain_volume,

@@ -8,19 +8,23 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from tests.head.test_assembly import Stack
+from tests.head.stack_fixtures import Stack
 from tests.manager.desired_states import desired_states
-from tests.manager.test_attachment import OTHER, disconnect, statuses_of, storage, two_heads
-from tests.manager.test_reconcile import (
+from tests.manager.reconcile_fixtures import (
     BEHIND,
     HEAD,
     IN,
     JOIN,
+    OTHER,
     VOLUME,
+    disconnect,
     extent_id,
     head_statuses,
     new_context,
     report,
+    statuses_of,
+    storage,
+    two_heads,
 )
 from vastskyd.head.planning.actions import (
     AddMember,

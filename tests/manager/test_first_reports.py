@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from tests.manager.test_rebuild import World, node_id
+from tests.manager.rebuild_fixtures import World, node_id
 from vastskyd.manager.rules.switch_off import obstacles
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.node_status import NodeStatus

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from tests.manager.test_reconcile import HEAD, IN, VOLUME, cluster, head_statuses, new_context
+from tests.manager.reconcile_fixtures import HEAD, IN, VOLUME, cluster, head_statuses, new_context
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import load
 from vastskyd.model.cluster.jobs import JobKind, JobState

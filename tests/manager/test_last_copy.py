@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from tests.manager.test_reconcile import (
+from tests.manager.reconcile_fixtures import (
     ACTIVE,
     BEHIND,
     HELD,

@@ -3,15 +3,20 @@
 import pytest
 from msgspec.structs import replace
 
-from tests.manager.test_attachment import (
+from tests.manager.reconcile_fixtures import (
+    IN,
     OTHER,
+    VOLUME,
     attachment,
+    cluster,
+    extent_id,
+    new_context,
     on_extent,
+    report,
     statuses_of,
     two_heads,
     volume_of,
 )
-from tests.manager.test_reconcile import IN, VOLUME, cluster, extent_id, new_context, report
 from vastskyd.manager.commands.volumes import attach_volume, create_volume, scrub_volume
 from vastskyd.manager.rules.attachment import next_standby
 from vastskyd.manager.rules.reconcile import reconcile

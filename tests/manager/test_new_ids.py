@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.manager.service import Manager
 from vastskyd.model.api import requests
 from vastskyd.model.id_numbers import numbered

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from tests.manager.test_reconcile import (
+from tests.manager.reconcile_fixtures import (
     ACTIVE,
     BEHIND,
     HEAD,

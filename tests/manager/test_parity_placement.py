@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from tests.manager.test_placement import failure_domains_of, lies_in, spaces
-from tests.manager.test_reconcile import (
+from tests.manager.placement_fixtures import failure_domains_of, lies_in, spaces
+from tests.manager.reconcile_fixtures import (
     ACTIVE,
     HEAD,
     IN,

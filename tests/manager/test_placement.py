@@ -9,6 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from tests.manager.placement_fixtures import (
+    ON_HOSTS,
+    failure_domains_of,
+    grid,
+    lies_in,
+    ranges,
+    sizes,
+    spaces,
+)
 from vastskyd.manager.state import placement
 from vastskyd.manager.state.capacity import explain_volume, place_volume
 from vastskyd.manager.state.placement import (
@@ -26,35 +35,7 @@ from vastskyd.model.ranges import difference, free_ranges, with_range
 from vastskyd.model.segment_layout import extent_length
 from vastskyd.model.units import GRAIN_BYTES, MIB, align_up
 
-grid = st.integers(0, 200).map(lambda n: n * GRAIN_BYTES)
-ranges = st.lists(st.tuples(grid, grid).map(lambda p: (min(p), max(p))), max_size=6)
-
-
-@st.composite
-def spaces(draw: st.DrawFn) -> list[FreeSpace]:
-    made = []
-    for number in range(draw(st.integers(1, 7))):
-        node = draw(st.sampled_from("abcd"))
-        drive, is_file = draw(st.sampled_from([("", False), ("x", False), ("x", True)]))
-        used = [r for r in draw(ranges) if r[0] < r[1]]
-        end = draw(st.integers(8, 200)) * GRAIN_BYTES
-        free = free_ranges((4 * MIB, end), used)
-        rack = "" if node == "d" else "r1" if node in "ab" else "r2"
-        clean = tuple(free[: draw(st.integers(0, 2))])
-        location = Location(DiskId(str(number)), NodeId(node), rack, drive, is_file)
-        made.append(FreeSpace(location, free, clean, slow=draw(st.booleans())))
-    return made
-
-
-def lies_in(extent: PlacedExtent, spans: list[tuple[int, int]]) -> bool:
-    end = extent.offset_bytes + extent.length_bytes
-    return any(a <= extent.offset_bytes and end <= b for a, b in spans)
-
-
-failure_domains_of = st.sampled_from(FailureDomain)
-sizes = st.integers(8 * MIB, 120 * MIB)
 ON_DISKS = PlacementPolicy(2, 32 * MIB, FailureDomain.DISK, with_array=True)
-ON_HOSTS = PlacementPolicy(2, 32 * MIB, FailureDomain.HOST, with_array=False)
 
 
 @given(spaces(), sizes, st.integers(1, 4), failure_domains_of, st.booleans())

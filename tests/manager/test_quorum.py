@@ -19,11 +19,24 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.manager.quorum_fixtures import (
+    ACTIVE,
+    BEHIND,
+    FILLING,
+    HELD,
+    IN,
+    JOIN,
+    OUT,
+    Conditions,
+    States,
+    name,
+    segment,
+    status,
+)
 from tests.tiers import long_except
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity, journal_copies
-from vastskyd.model.cluster.records import Leg, LegState, Segment
-from vastskyd.model.ids import ExtentId
+from vastskyd.model.cluster.records import LegState
 from vastskyd.model.state.quorum import (
     legs_entering,
     legs_leaving,
@@ -35,19 +48,9 @@ from vastskyd.model.state.quorum import (
 )
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, SegmentStatus
 
-ACTIVE, HELD, OUT, FILLING = (
-    LegCondition.ACTIVE,
-    LegCondition.HELD,
-    LegCondition.OUT,
-    LegCondition.RECOVERING,
-)
-IN, JOIN, BEHIND = LegState.IN_SYNC, LegState.JOINING, LegState.BEHIND
 IN_FLIGHT_MAX = 2
 # With parity, this leg is on the head's own disk: md drops it at once if it refuses a write.
 LOCAL = 0
-
-States = tuple[LegState, ...]
-Conditions = tuple[LegCondition, ...]
 
 
 @dataclass(frozen=True)
@@ -95,20 +98,6 @@ def starts(n: int, parity: Parity | None = None) -> list[Model]:
         for model in found
         if BEHIND in model.committed
     ]
-
-
-def name(index: int) -> ExtentId:
-    return ExtentId(f"{index:016x}")
-
-
-def segment(states: States, parity: Parity | None = None) -> Segment:
-    legs = tuple(Leg(extent=name(i), state=state) for i, state in enumerate(states))
-    return Segment(index=0, length_bytes=1 << 20, legs=legs, initialised=True, parity=parity)
-
-
-def status(conditions: Conditions) -> SegmentStatus:
-    legs = tuple(LegStatus(extent=name(i), condition=c) for i, c in enumerate(conditions))
-    return SegmentStatus(index=0, created=True, legs=legs)
 
 
 def indices(states: States, *wanted: LegState) -> list[int]:

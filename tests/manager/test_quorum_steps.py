@@ -1,6 +1,6 @@
 """Tests single changes of the in-sync set; test_quorum.py tries all combinations."""
 
-from tests.manager.test_quorum import (
+from tests.manager.quorum_fixtures import (
     ACTIVE,
     BEHIND,
     FILLING,

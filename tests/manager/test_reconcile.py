@@ -1,161 +1,47 @@
 """Tests single reconciliation passes: what a report may change, and what the nodes are sent."""
 
-import itertools
-from collections.abc import Iterator
-
 import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.manager.desired_states import desired_states
+from tests.manager.reconcile_fixtures import (
+    ACTIVE,
+    BEHIND,
+    HEAD,
+    HELD,
+    IN,
+    JOIN,
+    OUT,
+    VOLUME,
+    cluster,
+    extent_id,
+    head_statuses,
+    new_context,
+    report,
+)
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
-from vastskyd.manager.state.context import PlanningContext, Policy
-from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import (
     HEAD_HAS_VOLUME,
-    Attachment,
     AttachmentState,
-    Cluster,
-    Disk,
     DiskState,
-    Extent,
-    ExtentState,
-    Layout,
-    Leg,
     LegState,
-    Node,
-    Role,
-    Segment,
-    Volume,
-    VolumeState,
 )
 from vastskyd.model.errors import DamagedError
-from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.state.desired_state import ExtentPresence
 from vastskyd.model.state.reported_state import (
     ExtentCondition,
     ExtentStatus,
     HeadReportedState,
     LegCondition,
-    LegStatus,
-    NodeReportedState,
-    SegmentStatus,
     StorageReportedState,
-    VolumeCondition,
-    VolumeStatus,
 )
-from vastskyd.model.units import MIB
 from vastskyd.simulator.store import MemoryStore
-
-HEAD = NodeId("h")
-VOLUME = VolumeId("a" * 24)
-IN, JOIN, BEHIND = LegState.IN_SYNC, LegState.JOINING, LegState.BEHIND
-ACTIVE, HELD, OUT = LegCondition.ACTIVE, LegCondition.HELD, LegCondition.OUT
-
-
-def extent_id(number: int) -> ExtentId:
-    return ExtentId(f"{number:016x}")
-
-
-def cluster(
-    legs: tuple[LegState, ...], attachment: AttachmentState | None = AttachmentState.ATTACHED
-) -> ClusterState:
-    """One volume of one segment, leg i on storage node s{i}, attached on h at epoch 3."""
-    transaction = Transaction(ClusterState())
-    transaction.put(Cluster(id=ClusterId("c" * 16), name="c", manager=HEAD, created_s=0.0))
-    addresses = ("10.0.0.9", "10.0.1.9")
-    transaction.put(
-        Node(id=HEAD, roles=(Role.HEAD,), addresses=addresses, port=8884, export_port=10810)
-    )
-    for number in range(len(legs)):
-        node = NodeId(f"s{number}")
-        addresses = (f"10.0.0.{number}", f"10.0.1.{number}")
-        port = 10811 + number
-        transaction.put(
-            Node(id=node, roles=(Role.STORAGE,), addresses=addresses, port=8884, export_port=port)
-        )
-        transaction.put(
-            Disk(
-                id=DiskId(f"d{number}"), node=node, path="/dev/sda", serial="", size_bytes=64 * MIB,
-                area_start_bytes=4 * MIB, area_end_bytes=63 * MIB, state=DiskState.ONLINE,
-            )
-        )  # fmt: skip
-        transaction.put(
-            Extent(
-                id=extent_id(number), disk=DiskId(f"d{number}"), offset_bytes=4 * MIB,
-                length_bytes=22 * MIB, volume=VOLUME, segment=0, state=ExtentState.READY,
-                wipe_first=False,
-            )
-        )  # fmt: skip
-    segment = Segment(
-        index=0,
-        length_bytes=16 * MIB,
-        legs=tuple(Leg(extent=extent_id(i), state=state) for i, state in enumerate(legs)),
-        initialised=True,
-    )
-    on = None
-    if attachment is not None:
-        on = Attachment(head=HEAD, epoch=3, state=attachment, export_key="k")
-    transaction.put(
-        Volume(
-            id=VOLUME, name="v", size_bytes=16 * MIB, copies=len(legs), layout=Layout.RAID1,
-            state=VolumeState.AVAILABLE, segments=(segment,), epoch=3, attachment=on,
-        )
-    )  # fmt: skip
-    return transaction
-
-
-def head_statuses(
-    conditions: tuple[LegCondition, ...],
-    *,
-    revision: int = 7,
-    sent: int = 7,
-    session: int = 1,
-    recorded: int = 0,
-) -> NodeStatuses:
-    """Returns the statuses of all nodes. `recorded` is the set's revision that the disks know."""
-    legs = tuple(LegStatus(extent=extent_id(i), condition=c) for i, c in enumerate(conditions))
-    seen = VolumeStatus(
-        id=VOLUME,
-        epoch=3,
-        condition=VolumeCondition.ACTIVE,
-        segments=(SegmentStatus(index=0, created=True, legs=legs),),
-    )
-    node_status = NodeStatuses()
-    for number in range(len(conditions)):
-        ready = ExtentStatus(
-            id=extent_id(number), condition=ExtentCondition.READY, epoch=3, exported_to=HEAD,
-            set_revision=recorded,
-        )  # fmt: skip
-        storage = StorageReportedState(extents=(ready,))
-        node_status[NodeId(f"s{number}")] = NodeStatus(online=True).with_report(
-            report(storage, HeadReportedState(), revision)
-        )
-    node_status[HEAD] = NodeStatus(
-        online=True, sent_revision=sent, session_revision=session
-    ).with_report(report(StorageReportedState(), HeadReportedState(volumes=(seen,)), revision))
-    return node_status
-
-
-def report(
-    storage: StorageReportedState, head: HeadReportedState, revision: int
-) -> NodeReportedState:
-    return NodeReportedState(
-        boot_id="b", life="l", sequence=1, revision=revision, storage=storage, head=head
-    )
-
-
-def new_context(state: ClusterState, node_status: NodeStatuses) -> PlanningContext:
-    """Returns the context for a pass. All nodes that are online have just answered a ping."""
-    tokens: Iterator[int] = itertools.count(1000)
-    return PlanningContext(
-        Transaction(state), node_status, Policy(), 0.0, 0.0,
-        lambda digits: f"{next(tokens):0{digits}x}",
-        answered={node: 0.0 for node, known in node_status.items() if known.online},
-    )  # fmt: skip
 
 
 def legs_after(state: ClusterState, node_status: NodeStatuses) -> tuple[LegState, ...]:

@@ -3,8 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
-from tests.manager.test_attachment import statuses_of, two_heads
-from tests.manager.test_reconcile import IN, VOLUME, cluster, extent_id, new_context
+from tests.manager.reconcile_fixtures import (
+    IN,
+    VOLUME,
+    cluster,
+    extent_id,
+    new_context,
+    statuses_of,
+    two_heads,
+)
 from vastskyd.manager.commands.transports import set_volume_transport
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext

@@ -1,6 +1,6 @@
 import msgspec
 
-from tests.manager.test_reconcile import ACTIVE, HEAD, IN, cluster, head_statuses, new_context
+from tests.manager.reconcile_fixtures import ACTIVE, HEAD, IN, cluster, head_statuses, new_context
 from vastskyd.manager.derived.versions import version_notes
 from vastskyd.manager.state.node_status import NodeStatuses
 

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from tests.manager.test_reconcile import cluster, extent_id, new_context
+from tests.manager.reconcile_fixtures import cluster, extent_id, new_context
 from vastskyd.manager.derived.views import list_disks, show_status
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses

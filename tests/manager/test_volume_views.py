@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.manager.test_reconcile import cluster, extent_id, new_context
+from tests.manager.reconcile_fixtures import cluster, extent_id, new_context
 from vastskyd.manager.derived.views import list_nodes
 from vastskyd.manager.derived.volume_views import count_volumes, list_volumes
 from vastskyd.manager.state.cluster_state import Transaction

@@ -11,9 +11,9 @@ from tests.metrics.recording import RULES, Recording, evaluate, expectations, pr
 from tests.metrics.scraping import Scraper
 from tests.sim import backups, served, shapes, stores
 from tests.sim.cluster import SimCluster
-from tests.sim.test_backup_schedules import skip
-from tests.sim.test_cluster import attached, legs_on, simulate
-from tests.sim.test_recover import lose
+from tests.sim.fixtures.hosts import skip
+from tests.sim.fixtures.recovery import lose
+from tests.sim.fixtures.volumes import attached, legs_on, simulate
 from vastskyd.model.api import requests
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId

@@ -3,26 +3,22 @@
 import asyncio
 
 from tests.metrics.catalogue import BY_HOST, METRICS
+from tests.metrics.host_fixtures import IO, of
 from tests.metrics.recording import promtool
 from tests.metrics.scraping import Scrape, Scraper, get_text
 from tests.sim import stores
 from tests.sim.backups import BACK_UP, add_target, status_of
 from tests.sim.cluster import TOGETHER, SimCluster
-from tests.sim.test_cluster import attached, simulate
+from tests.sim.fixtures.volumes import attached, simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CaChange
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import NoteCertificates, ShownCertificate, Validity
 from vastskyd.model.units import MIB
-from vastskyd.ports.block_counters import BlockCounters
 from vastskyd.simulator.loop import EPOCH_S
 
 INITIATOR = "iqn.2026-01.com.example:client"
 OF_STORES = {name for name in METRICS if name.startswith("vastsky_store_")}
-IO = BlockCounters(
-    reads=1, read_bytes=4096, read_s=0.5, writes=2, written_bytes=8192, write_s=0.25, in_flight=3,
-    busy_s=0.75,
-)  # fmt: skip
 
 
 def names(found: Scrape) -> set[str]:
@@ -31,15 +27,6 @@ def names(found: Scrape) -> set[str]:
 
 def names_of(*hosts: str) -> set[str]:
     return {metric.name for host in hosts for metric in BY_HOST[host]}
-
-
-def of(found: Scrape, name: str, **labels: str) -> list[float]:
-    """The values of the series with these labels."""
-    return [
-        value
-        for (metric, given), value in found.items()
-        if metric == name and labels.items() <= dict(given).items()
-    ]
 
 
 async def note_certificates(cluster: SimCluster) -> None:

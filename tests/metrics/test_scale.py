@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from tests.instructions import Instructions
+from tests.metrics.host_fixtures import IO, of
 from tests.metrics.large_cluster import by_health, families_of, leave, run
 from tests.metrics.scraping import OPENMETRICS, Scrape, parsed
-from tests.metrics.test_hosts import IO, of
 from tools.bench import scale
 from tools.bench.scale import Bench, MeasuredLoop
 from vastskyd.metrics import pace

@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.model.metadata_fixtures import SMALL, largest, sealed
 from tests.model.strategies import descriptions
-from tests.model.test_disk_metadata_codec import SMALL, largest, sealed
 from vastskyd.model.ondisk.disk_metadata import SLOT_BYTES, DiskDescription
 from vastskyd.model.ondisk.disk_metadata_codec import encode
 from vastskyd.model.ondisk.disk_metadata_slots import (

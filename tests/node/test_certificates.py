@@ -12,6 +12,7 @@ import pytest
 from cryptography import x509
 
 from tests.node.cluster_managers import known_managers
+from tests.node.daemon_fixtures import YEAR_S, MovedClock
 from tests.peers.lab import (
     BOUND_S,
     CLUSTER,
@@ -40,7 +41,7 @@ from vastskyd.model.cluster.records import Node as NodeRecord
 from vastskyd.model.errors import BusyError, DeniedError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
-from vastskyd.model.protocol.certificates import DAY_S, ShownCertificate, Validity
+from vastskyd.model.protocol.certificates import ShownCertificate, Validity
 from vastskyd.model.protocol.manager_requests import NoteManagers
 from vastskyd.model.record import Record
 from vastskyd.node.bootstrap import Authority
@@ -62,27 +63,6 @@ from vastskyd.peers.ca import (
 )
 from vastskyd.ports.host import Clock
 from vastskyd.simulator.store import MemoryStore
-
-YEAR_S = 365 * DAY_S
-
-
-class MovedClock:
-    """Changes the calendar, but not the length of waits."""
-
-    def __init__(self, years: float = 0.0) -> None:
-        self.ahead_s = years * YEAR_S
-
-    def now_s(self) -> float:
-        return NOW_S + self.ahead_s
-
-    def monotonic_s(self) -> float:
-        return asyncio.get_running_loop().time()
-
-    async def sleep(self, duration_s: float) -> None:
-        await asyncio.sleep(duration_s)
-
-    def new_token(self, digits: int) -> str:
-        return "f" * digits
 
 
 def records() -> MemoryStore:

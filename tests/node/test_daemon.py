@@ -10,40 +10,20 @@ import pytest
 
 from tests.fakes.addresses import FakeAddresses
 from tests.kernel.calls_here import CallsHere
+from tests.node.daemon_fixtures import Booting, config, given
+from tests.peers.certificate_fixtures import manager_of, token_for
 from tests.peers.lab import HOST, M1, NOW_S, S1, Lab, soon, until
-from tests.peers.test_join_client import manager_of, token_for
-from vastskyd.config.settings import Config
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, DamagedError, InvalidError, NotFoundError
 from vastskyd.model.protocol.certificates import DAY_S
 from vastskyd.node import bootstrap, daemon
-from vastskyd.node.credentials import ADDRESSES, JOIN_TOKEN, NODE_KEY, Credentials
+from vastskyd.node.credentials import Credentials
 from vastskyd.node.daemon import Host
 from vastskyd.peers.ca import NodeKey, key_pem, life_of, parse_certificate
 from vastskyd.store import identity_file as identities
 
 YEAR_S = 365 * DAY_S
-
-
-class Booting(Host):
-    """A host that joins its cluster, but does not start its roles."""
-
-    async def _run_node(self, identity: Identity) -> None:
-        del identity
-
-
-def given(directory: Path, **named: str) -> Credentials:
-    directory.mkdir()
-    names = {"token": JOIN_TOKEN, "addresses": ADDRESSES, "key": NODE_KEY}
-    for name, content in named.items():
-        (directory / names[name]).write_text(content + "\n")
-    return Credentials(directory)
-
-
-def config(directory: Path) -> Config:
-    return Config(state_dir=str(directory / "state"), runtime_dir=str(directory / "run"))
 
 
 async def test_a_host_joins_by_its_credentials_at_first_boot(lab: Lab, tmp_path: Path) -> None:

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tests.kernel.calls_here import CallsHere
-from tests.node.test_daemon import Booting, config, given
+from tests.node.daemon_fixtures import Booting, config, given
+from tests.peers.certificate_fixtures import manager_of, token_for
 from tests.peers.lab import HOST, Lab, soon
-from tests.peers.test_join_client import manager_of, token_for
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.node import daemon
 from vastskyd.ports.watchdog import Watchdog

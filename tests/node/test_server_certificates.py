@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.node.test_certificates import MovedClock
+from tests.node.daemon_fixtures import MovedClock
 from tests.peers.lab import CLUSTER, HOST, NOW_S, S1
 from vastskyd.kernel.subprocesses import Outcome
 from vastskyd.model.cluster.records import Encryption

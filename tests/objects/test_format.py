@@ -1,16 +1,13 @@
 """A store in format version 1 stays readable. Its sample is never regenerated."""
 
-import base64
 import contextlib
-import json
 import sqlite3
 import struct
-import zlib
-from pathlib import Path
 
 import pytest
 from awscrt.checksums import crc32c
 
+from tests.objects.format_fixtures import unpack
 from tests.objects.gateways import data_files, get, options_for, sql
 from vastskyd.objects import errors
 from vastskyd.objects.gateway import open_store
@@ -24,7 +21,6 @@ from vastskyd.objects.values import (
     Selector,
 )
 
-SAMPLE = Path(__file__).with_name("format-1.json")
 SETTINGS = BucketSettings(
     versioning="enabled",
     acl="public-read",
@@ -38,12 +34,6 @@ SETTINGS = BucketSettings(
 ATTRIBUTES = Attributes({"content-type": "a/b"}, {b"\xff": b"\0"}, {"t": "1"}, "public-read", "bob")
 CHECKSUM = Checksum("CRC32", "AAAAAA==", "FULL_OBJECT")
 TWO_BLOCKS = b"0123456789" * 30_000
-
-
-def unpack(directory):
-    for name, encoded in json.loads(SAMPLE.read_text()).items():
-        (directory / name).parent.mkdir(parents=True, exist_ok=True)
-        (directory / name).write_bytes(zlib.decompress(base64.b64decode(encoded)))
 
 
 async def test_sample_opens_with_all_its_contents(tmp_path):

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.objects.format_fixtures import unpack
 from tests.objects.gateways import (
     SMALL,
     assert_no_leaks,
@@ -20,7 +21,6 @@ from tests.objects.gateways import (
     payload,
     sql,
 )
-from tests.objects.test_format import unpack
 from tests.waiting import HANG_LIMIT_S, until
 from vastskyd.model.units import MIB
 from vastskyd.objects import gateway, maintenance

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.peers.certificate_fixtures import PowerCut, interrupted
 from tests.peers.lab import CLUSTER, HOST, NOW_S, S1
-from tests.peers.test_renewal_files import PowerCut, interrupted
 from vastskyd.model.protocol.certificates import CA_LIFE_S, DAY_S
 from vastskyd.peers.authorities import Authorities
 from vastskyd.peers.ca import (

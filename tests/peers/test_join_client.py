@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from tests.peers.certificate_fixtures import SECRET, Registrar, manager_of, token_for
 from tests.peers.lab import (
     BOUND_S,
     CLUSTER,
@@ -14,7 +15,6 @@ from tests.peers.lab import (
     S1,
     S2,
     Lab,
-    Node,
     Raw,
     quick,
     soon,
@@ -29,58 +29,12 @@ from vastskyd.model.errors import (
     InvalidError,
     UnreachableError,
 )
-from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import BY_METHOD, Join, Joined, Ping
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
 from vastskyd.peers.join_client import Applicant, join
 from vastskyd.peers.join_token import JoinToken, parse_token
-from vastskyd.peers.limits import WireLimits
 
-SECRET = "the-secret"
 DAY_S = 86_400.0
-
-
-class Registrar:
-    """Answers requests to join as a manager does."""
-
-    def __init__(self, ca: CertificateAuthority) -> None:
-        self.ca = ca
-        self.seen: list[tuple[Join, str]] = []
-        self.names_it: NodeId | None = None
-        self.answers_ca = ca.certificate_pem
-
-    async def on_join(self, request: Join, address: str) -> Joined:
-        self.seen.append((request, address))
-        if request.secret != SECRET:
-            raise DeniedError("the token is not valid")
-        if request.rack == "bug":
-            raise ValueError("secret insides")
-        node = self.names_it or request.node
-        return Joined(
-            cluster=CLUSTER,
-            cluster_name="test",
-            node=node,
-            manager=M1,
-            manager_addresses=(HOST,),
-            manager_port=1,
-            roles=request.roles,
-            certificate_pem=self.ca.issue(request.csr_pem, node, request.addresses, NOW_S),
-            ca_pem=self.answers_ca,
-        )
-
-
-def token_for(lab: Lab, node: Node, **changes: Any) -> JoinToken:
-    members: dict[str, Any] = {
-        "ca_fingerprint": lab.ca.fingerprint,
-        "cluster": CLUSTER,
-        "manager": M1,
-        "addresses": (HOST,),
-        "port": node.hub.port,
-        "secret": SECRET,
-        "expires_s": NOW_S + 3600,
-        "roles": (Role.STORAGE,),
-    }
-    return JoinToken(**{**members, **changes})
 
 
 def applicant(**changes: Any) -> Applicant:
@@ -90,11 +44,6 @@ def applicant(**changes: Any) -> Applicant:
 
 async def enter(token: JoinToken, who: Applicant, key: NodeKey) -> Joined:
     return await soon(join(token, who, key, now_s=NOW_S, limits=quick()))
-
-
-async def manager_of(lab: Lab, limits: WireLimits | None = None) -> tuple[Node, Registrar]:
-    registrar = Registrar(lab.ca)
-    return await lab.node(M1, on_join=registrar.on_join, limits=limits or quick()), registrar
 
 
 async def test_a_host_joins_and_has_a_session(lab: Lab) -> None:

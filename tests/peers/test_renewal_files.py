@@ -2,14 +2,13 @@
 
 import errno
 import os
-from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
+from tests.peers.certificate_fixtures import PowerCut, interrupted
 from tests.peers.lab import CLUSTER, NOW_S, S1
-from vastskyd.model.errors import ConflictError, DamagedError, NoSpaceError
+from vastskyd.model.errors import ConflictError, DamagedError
 from vastskyd.model.protocol.certificates import DAY_S
 from vastskyd.peers.ca import (
     CertificateAuthority,
@@ -24,13 +23,6 @@ from vastskyd.peers.ca import (
 from vastskyd.peers.tls import NodeTls
 
 YEAR_S = 365 * DAY_S
-# System calls that change files or make changes durable, and those that need free space.
-CALLS = ("open", "fsync", "replace", "unlink", "symlink")
-ROOM = ("open", "fsync")
-
-
-class PowerCut(BaseException):
-    """Not an Exception, so that no cleanup code handles it."""
 
 
 @pytest.fixture
@@ -39,41 +31,6 @@ def old(ca: CertificateAuthority, tmp_path: Path) -> Path:
     key = NodeKey.create()
     key.save(directory, ca.issue(key.csr_pem(), S1, ("10.0.0.1",), NOW_S), ca.certificate_pem)
     return directory
-
-
-def failing_at(patch: pytest.MonkeyPatch, number: int, error: BaseException) -> Callable[[], bool]:
-    """Has system call number `number` and all later ones fail. Returns a function that tells
-    whether that happened."""
-    seen = 0
-
-    def counted(real: Callable[..., Any]) -> Callable[..., Any]:
-        def call(*given: Any, **named: Any) -> Any:
-            nonlocal seen
-            seen += 1
-            if seen >= number:
-                raise error
-            return real(*given, **named)
-
-        return call
-
-    for name in CALLS if isinstance(error, PowerCut) else ROOM:
-        patch.setattr(os, name, counted(getattr(os, name)))
-    return lambda: seen >= number
-
-
-def interrupted(error: Callable[[], BaseException], save: Callable[[], object]) -> Iterator[bool]:
-    """Repeats `save`, and interrupts it one call later each time, until it completes."""
-    for number in range(1, 200):
-        with pytest.MonkeyPatch.context() as patch:
-            was_cut = failing_at(patch, number, error())
-            try:
-                save()
-            except (PowerCut, NoSpaceError):
-                assert was_cut()
-        yield was_cut()
-        if not was_cut():
-            return
-    pytest.fail("it never came through")
 
 
 def test_interrupted_renewal_leaves_a_matching_pair(ca: CertificateAuthority, old: Path) -> None:

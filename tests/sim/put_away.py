@@ -5,7 +5,7 @@ import asyncio
 from tests.sim.cluster import (
     SimCluster,
 )
-from tests.sim.test_matrix import SPREAD, media_of
+from tests.sim.fixtures.disks import SPREAD, media_of
 from vastskyd.manager.rules.detached_repair import START_DELAY_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from tests.sim import full_pass
 from tests.sim.cluster import POLICY, SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.device_names import volume_dm_name

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import TUNING, SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.manager.rules.disk_discovery import TRIES_MAX
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.events import Event

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 import msgspec
 import pytest
 
-from tests.sim.test_storage_service import CLUSTER, DISK, PATH, RECOVERY, spec
+from tests.sim.fixtures.storage_host import CLUSTER, DISK, PATH, RECOVERY, spec
 from vastskyd.model.cluster.records import DiskState, LegState, Role
 from vastskyd.model.ids import DiskId, ExtentId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, ZEROED_MAX, DiskDescription

@@ -21,9 +21,8 @@ from tests.sim.backups import (
     write,
 )
 from tests.sim.cluster import SimCluster
-from tests.sim.test_backup_faults import reboot_head
-from tests.sim.test_backup_schedules import skip
-from tests.sim.test_scrub import flip, scrub
+from tests.sim.fixtures.hosts import reboot_head, skip
+from tests.sim.fixtures.legs import flip, scrub
 from vastskyd.head.backup_runs import BackupRuns
 from vastskyd.manager.state.backup_times import DAY_S
 from vastskyd.model.api import requests

@@ -21,7 +21,7 @@ from tests.sim.backups import (
     succeeds,
 )
 from tests.sim.cluster import SimCluster
-from tests.sim.test_backup_schedules import skip
+from tests.sim.fixtures.hosts import skip
 from vastskyd.manager.state.backup_times import DAY_S
 from vastskyd.model.api import requests, views
 

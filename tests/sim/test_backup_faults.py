@@ -28,6 +28,7 @@ from tests.sim.backups import (
     write,
 )
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.hosts import reboot_head
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
@@ -46,12 +47,6 @@ async def restart_head(cluster: SimCluster) -> None:
 
 async def restart_manager(cluster: SimCluster) -> None:
     cluster.world.kill_daemon(cluster.world.shared.leader or "n1", 10)
-
-
-async def reboot_head(cluster: SimCluster) -> None:
-    cluster.world.power_cut("n2")
-    await asyncio.sleep(5)
-    cluster.power_on("n2")
 
 
 async def lose_head(cluster: SimCluster) -> None:

@@ -15,6 +15,7 @@ from tests.sim.backups import (
     status_of,
 )
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.hosts import skip
 from vastskyd.manager.state.backup_times import DAY_S, HOUR_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.backups import Operation
@@ -23,13 +24,6 @@ from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.units import MIB
 
 DAILY = requests.SetBackupSchedule(volume="v", every_s=DAY_S, keep_last=2)
-
-
-async def skip(cluster: SimCluster, duration_s: float) -> None:
-    """Moves all clocks, and gives the manager time to notice."""
-    for host in cluster.world.hosts.values():
-        host.skew_s += duration_s
-    await asyncio.sleep(45)
 
 
 def jobs(cluster: SimCluster, kind: JobKind = JobKind.BACKUP) -> list[JobState]:

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.manager.rules import reconcile
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.simulator.loop import UnseenError

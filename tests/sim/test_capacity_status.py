@@ -5,8 +5,8 @@ import asyncio
 import msgspec
 
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
-from tests.sim.test_cluster import attached, simulate
-from tests.sim.test_maintenance import maintain, node
+from tests.sim.fixtures.hosts import maintain, node
+from tests.sim.fixtures.volumes import attached, simulate
 from vastskyd.model.api import requests, views
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB

@@ -5,48 +5,27 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import attached, simulate
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_snapshots import make, stop_writing
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.snapshots import (
+    HEAD,
+    OTHER,
+    at_the_end,
+    copied,
+    make,
+    stop_writing,
+    write_to,
+)
+from tests.sim.fixtures.volumes import attached, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError, NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
-HEAD, OTHER = "h2", "h1"
-GRAINS = 40
-
 
 def made(seed: int) -> SimCluster:
     return SimCluster(seed, disk_bytes=320 * MIB)
-
-
-def write_to(cluster: SimCluster, head: str, volume: str) -> None:
-    task = cluster.spawn(cluster.checker.keep_writing(head, volume, GRAINS, 0.2))
-    cluster.checker.tasks.append(task)
-
-
-async def copied(cluster: SimCluster, job: Job) -> None:
-    ended = await cluster.job(job)
-    assert ended.state is JobState.DONE, ended.message
-
-
-async def at_the_end(cluster: SimCluster, **heads: str) -> None:
-    """Each volume has what was acknowledged, also on another head, and all goes away."""
-    await stop_writing(cluster)
-    for name, head in heads.items():
-        await cluster.until(f"{name} is redundant", 120, lambda name=name: cluster.redundant(name))
-        await cluster.checker.read_all(head, name)
-        await cluster.detach(name)
-        other = next(each for each in cluster.heads if each != head)
-        await cluster.attach(name, other)
-        await cluster.checker.read_all(other, name)
-        await cluster.detach(name)
-    for name in heads:
-        await cluster.delete(name)
-    await cluster.nothing_left()
 
 
 @pytest.mark.parametrize("copies", long_except([1, 2], 2))

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import attached, simulate
+from tests.sim.fixtures.volumes import attached, simulate
 from vastskyd.manager.commands import dispatch
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState

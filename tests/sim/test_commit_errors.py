@@ -5,8 +5,8 @@ from dataclasses import dataclass
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import at_the_end, attached, simulate
-from tests.sim.test_returning_legs import host_of, segment
+from tests.sim.fixtures.legs import host_of, segment
+from tests.sim.fixtures.volumes import at_the_end, attached, simulate
 from tests.tiers import long_except
 from vastskyd.model.errors import ConflictError
 from vastskyd.simulator.faults import Fault, FaultKind

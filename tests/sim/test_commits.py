@@ -1,66 +1,22 @@
 """What the manager says is durable: nobody is told of what its store does not have."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 
 import pytest
 
 from tests.sim.cluster import OpenIssuer, SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.managers import NODE, FullStore, with_manager
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.manager.service import Manager
-from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
+from vastskyd.manager.state.cluster_state import load
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.manager_records import Generation
-from vastskyd.model.cluster.records import Cluster, Node, Role
+from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import DeviceError
-from vastskyd.model.ids import ClusterId, NodeId
+from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
-from vastskyd.simulator import loop
-from vastskyd.simulator.store import MemoryStore
 from vastskyd.simulator.world import World
-
-NODE = NodeId("m")
-
-
-class FullStore(MemoryStore):
-    """Refuses from some moment on, as one without room does."""
-
-    full = False
-    takes_s = 0.0
-
-    async def commit_in_thread(
-        self, puts: tuple[tuple[str, str, bytes], ...], deletes: tuple[tuple[str, str], ...]
-    ) -> None:
-        await asyncio.sleep(self.takes_s)
-        self.commit(puts, deletes)
-
-    def commit(
-        self, puts: tuple[tuple[str, str, bytes], ...], deletes: tuple[tuple[str, str], ...]
-    ) -> None:
-        if self.full:
-            raise DeviceError("the file system is full")
-        super().commit(puts, deletes)
-
-
-def with_manager(body: Callable[[Manager, FullStore], Awaitable[None]]) -> None:
-    async def main() -> None:
-        world = World(1)
-        world.add_host(NODE, Role.MANAGER, Role.HEAD)
-        store = FullStore()
-        transaction = Transaction(ClusterState())
-        transaction.put(Cluster(id=ClusterId("c" * 16), name="c", manager=NODE, created_s=0.0))
-        roles = (Role.MANAGER, Role.HEAD)
-        transaction.put(Node(id=NODE, roles=roles, addresses=("10.0.0.1",), port=1, export_port=2))
-        transaction.put(Generation(number=0))
-        store.commit(transaction.puts(), transaction.deletes())
-        ports = world.ports(NODE)
-        manager = Manager(NODE, store, ports.peers, ports.clock, Policy(), OpenIssuer())
-        await manager._begin()
-        await body(manager, store)
-
-    loop.run(main())
 
 
 def test_a_change_that_is_not_durable_has_not_happened() -> None:

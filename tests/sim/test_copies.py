@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster
-from tests.sim.test_cluster import at_the_end, attached, simulate
+from tests.sim.fixtures.legs import made_of, released
+from tests.sim.fixtures.volumes import at_the_end, attached, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
@@ -18,12 +19,6 @@ LAYOUTS = (Layout.RAID1, Layout.MIRROR)
 STEPS = [(2, 3), (3, 2), (2, 1), (1, 2), (3, 1), (1, 3)]
 
 
-def made_of(layout: Layout, seed: int, shape: Shape = APART) -> SimCluster:
-    cluster = SimCluster(seed, shape)
-    cluster.layout = layout
-    return cluster
-
-
 async def with_copies(cluster: SimCluster, copies: int) -> None:
     """A volume in use, of a layout that keeps copies even if it has one."""
     await attached(cluster, max(2, copies))
@@ -33,13 +28,6 @@ async def with_copies(cluster: SimCluster, copies: int) -> None:
 
 def legs(cluster: SimCluster) -> set[int]:
     return {len(segment.legs) for segment in cluster.state_of("v").segments}
-
-
-def released(cluster: SimCluster) -> bool:
-    """Whether the disks have no extent but those of the volume's legs."""
-    volume = cluster.state_of("v")
-    used = {leg.extent for segment in volume.segments for leg in segment.legs}
-    return set(cluster.state().extents) == used
 
 
 @pytest.mark.parametrize("layout", long_except(LAYOUTS, Layout.RAID1))

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.units import KIB, MIB

@@ -12,7 +12,7 @@ from tests.sim.cluster import (
     SimCluster,
     extents_on,
 )
-from tests.sim.test_cluster import attached, simulate
+from tests.sim.fixtures.volumes import attached, simulate
 from tests.tiers import long_except
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests, views

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import NotFoundError

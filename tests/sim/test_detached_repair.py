@@ -16,6 +16,9 @@ from tests.sim.cluster import (
     Shape,
     SimCluster,
 )
+from tests.sim.fixtures.disks import SPREAD, is_ok, media_of, says
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.volumes import SMALL, Recorder, legs_on, simulate
 from tests.sim.put_away import (
     BEGUN_S,
     GRAINS,
@@ -32,9 +35,6 @@ from tests.sim.put_away import (
     spread,
     store_of,
 )
-from tests.sim.test_cluster import SMALL, Recorder, legs_on, simulate
-from tests.sim.test_matrix import SPREAD, _is_ok, _says, media_of
-from tests.sim.test_recover import lose, recover
 from tests.tiers import Select, long_except, sweep
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.manager.rules.detached_repair import REST_S, START_DELAY_S
@@ -68,13 +68,13 @@ def test_a_detached_volume_that_loses_a_disk_heals(
         cluster.world.slow_commits = 0  # the volume is filled before such a one ends
         looks = await detached(cluster)
         host, _ = pull(cluster)
-        await cluster.until("degraded is seen", 15, lambda: _says(cluster, "volume v is degraded"))
+        await cluster.until("degraded is seen", 15, lambda: says(cluster, "volume v is degraded"))
         await cluster.until("it is rebuilt", BEGUN_S, partial(filling, cluster))
         view = await cluster.volume("v")
         assert (view.head, view.attachment, view.device) == ("", None, "")
         on = cluster.mended_on("v")
         assert f"; being repaired on {on}" in view.message
-        assert await _says(cluster, f"volume v is rebuilding: {view.message}")
+        assert await says(cluster, f"volume v is rebuilding: {view.message}")
         assert set(running(cluster, JobKind.REBUILD, JobKind.ATTACH)) == {JobKind.REBUILD}
         assert not cluster.members[on].local_volumes()
         await healed(cluster)
@@ -104,7 +104,7 @@ def test_detached_volume_heals_when_a_host_stays_offline(copies: int) -> None:
         await healed(cluster)
         assert await legs_on(cluster, host) == 0
         cluster.power_on(host)
-        await cluster.until("all is well", 60, lambda: _is_ok(cluster))
+        await cluster.until("all is well", 60, lambda: is_ok(cluster))
         await holds_everything(cluster)
 
     simulate(body, spread)
@@ -187,7 +187,7 @@ def test_repair_waits_for_space() -> None:
             "volume v is degraded: segment 0: 2 of 3 legs; without s1:/dev/disk/by-id/s1-0;"
             " no other storage host is available"
         )
-        await cluster.until("it is said", 15, lambda: _says(cluster, said))
+        await cluster.until("it is said", 15, lambda: says(cluster, said))
         await asyncio.sleep(5 * REST_S)
         assert "volume-mending" not in await cluster.events()
         assert len(cluster.state_of("v").segments[0].in_sync()) == 3

@@ -10,6 +10,8 @@ from tests.sim.cluster import (
     Shape,
     SimCluster,
 )
+from tests.sim.fixtures.disks import SPREAD
+from tests.sim.fixtures.volumes import simulate
 from tests.sim.put_away import (
     HEADS,
     detached,
@@ -22,8 +24,6 @@ from tests.sim.put_away import (
     running,
     spread,
 )
-from tests.sim.test_cluster import simulate
-from tests.sim.test_matrix import SPREAD
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState

@@ -3,7 +3,7 @@
 import asyncio
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import at_the_end, simulate, writing
+from tests.sim.fixtures.volumes import at_the_end, simulate, writing
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.ids import NodeId

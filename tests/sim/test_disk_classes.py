@@ -2,15 +2,11 @@
 
 from functools import partial
 
-import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.full_pass import compared
-from tests.sim.moves import add_disk, classes_of, plan, redundancy_kept
-from tests.sim.parity import fill
-from tests.sim.shapes import simulate
-from tests.sim.test_rebalance import (
+from tests.sim.fixtures.disks import TO_HDD, create
+from tests.sim.fixtures.rebalancing import (
     KINDS,
     REBALANCE,
     copying,
@@ -19,14 +15,17 @@ from tests.sim.test_rebalance import (
     settled,
     used_volume,
 )
-from tests.sim.test_recover import lose, recover
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.full_pass import compared
+from tests.sim.moves import add_disk, classes_of, plan, redundancy_kept
+from tests.sim.parity import fill
+from tests.sim.shapes import simulate
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.units import MIB
 
-TO_HDD = requests.SetVolumeClass(volume="v", disk_class="hdd")
 OUTSIDE = "legs of v are on disks of another class; `vastskyctl cluster rebalance` moves them"
 
 
@@ -44,11 +43,6 @@ async def is_reported_outside(cluster: SimCluster) -> bool:
     is_noted = any(note.startswith(OUTSIDE) for note in (await cluster.status()).notes)
     assert is_noted == (await cluster.volume("v")).outside_class
     return is_noted
-
-
-def create(name: str, mib: int, disk_class: str = "ssd", **more: object) -> requests.CreateVolume:
-    request = requests.CreateVolume(name=name, size_bytes=mib * MIB, disk_class=disk_class)
-    return msgspec.structs.replace(request, **more)
 
 
 def test_classes_and_settings_survive_a_database_rebuild() -> None:

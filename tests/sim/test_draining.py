@@ -6,9 +6,8 @@ from functools import partial
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import at_the_end, attached, legs_on, simulate
-from tests.sim.test_failing_disks import Redundancy, is_of_one_size
-from tests.sim.test_matrix import SPREAD, _is_ok, _says, media_of
+from tests.sim.fixtures.disks import SPREAD, Redundancy, is_of_one_size, is_ok, media_of, says
+from tests.sim.fixtures.volumes import at_the_end, attached, legs_on, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
@@ -69,7 +68,7 @@ def test_a_disk_in_use_is_emptied_and_then_retired(copies: int) -> None:
         node, path = DISK.split(":", 1)
         with pytest.raises(ExistsError, match=r"enrolled already, .* and is draining"):
             await cluster.ask(requests.EnrolDisk(node=NodeId(node), path=path))
-        assert await _is_ok(cluster)
+        assert await is_ok(cluster)
         seen = set[int]()
         while (now := await shown(cluster, job)).state is JobState.RUNNING:
             seen.add(now.done_bytes)
@@ -86,7 +85,7 @@ def test_a_disk_in_use_is_emptied_and_then_retired(copies: int) -> None:
         events = await cluster.events()
         assert {"disk-draining", "leg-moving", "volume-mended", "disk-retired"} <= set(events)
         assert "leg-lost" not in events
-        await cluster.until("all is well", 30, lambda: _is_ok(cluster))
+        await cluster.until("all is well", 30, lambda: is_ok(cluster))
         await cluster.attach("idle", "h2")
         await cluster.checker.read_all("h2", "idle")
         await cluster.detach("idle")
@@ -103,7 +102,7 @@ def test_lack_of_space_is_reported_until_it_is_resolved() -> None:
         await attached(cluster, 3, HEAD)
         job = await cluster.start_job(requests.RetireDisk(disk=DISK))
         said = "no other storage host is available for the legs of v"
-        await cluster.until("it is said", 10, lambda: _says(cluster, f"cannot be emptied: {said}"))
+        await cluster.until("it is said", 10, lambda: says(cluster, f"cannot be emptied: {said}"))
         await asyncio.sleep(60)
         now = await shown(cluster, job)
         assert (now.state, now.done_bytes) == (JobState.RUNNING, 0)
@@ -129,7 +128,7 @@ def test_cancelled_retirement_keeps_the_disk_in_use(after_s: float) -> None:
         ended = await cluster.job(job)
         assert (ended.state, ended.error_code) == (JobState.FAILED, CancelledError.code)
         assert state_of(cluster) == DiskState.ONLINE
-        await cluster.until("all is well", 60, lambda: _is_ok(cluster))
+        await cluster.until("all is well", 60, lambda: is_ok(cluster))
         legs = [len(segment.legs) for segment in cluster.state_of("v").segments]
         await cluster.until("no leg too many", 60, lambda: set(legs) == {2} or _two(cluster))
         await at_the_end(cluster, HEAD)

@@ -8,8 +8,8 @@ import pytest
 from tests.sim import full_pass
 from tests.sim.cluster import SimCluster
 from tests.sim.encryption import plaintext
+from tests.sim.fixtures.volumes import simulate
 from tests.sim.sharing import GRAINS, HEADS, TWO_HOSTS, Rig, attach, device_of, move
-from tests.sim.test_cluster import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.device_names import GUEST_SUFFIX
 from vastskyd.model.errors import BusyError, ConflictError

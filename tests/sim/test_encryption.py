@@ -1,7 +1,6 @@
 """Encrypted volumes: keys, formatting, and their combination with the other features."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
@@ -9,12 +8,13 @@ import pytest
 from tests.sim import backups, full_pass, shapes
 from tests.sim.cluster import KEY, SimCluster, data_grain
 from tests.sim.encryption import plaintext
+from tests.sim.fixtures.encrypted import GRAINS, KEY_ID, OTHER_KEY, Body, new_volume
+from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.shares import new_share, served, share_view
 from tests.sim.sharing import device_of
-from tests.sim.test_recover import lose, recover
 from vastskyd.model.api import requests
 from vastskyd.model.api.statistics import ShowStatistics
-from vastskyd.model.cluster.keys import HEADER_BYTES, id_of_key, make_key
+from vastskyd.model.cluster.keys import HEADER_BYTES, id_of_key
 from vastskyd.model.errors import ConflictError, DamagedError, DeniedError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.ondisk.disk_metadata_slots import choose
@@ -26,10 +26,7 @@ from vastskyd.simulator.kernel.crypt import FakeCrypt, header, is_header
 from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.dm import CipherTable
 
-KEY_ID, OTHER_KEY = id_of_key(KEY), make_key("2" * 64)
 HEAD, MANAGER = NodeId("h2"), NodeId("h1")
-GRAINS = 12
-Body = Callable[[SimCluster], Awaitable[None]]
 
 
 def simulate(body: Body, seed: int = 1, *, with_keys: bool = True) -> None:
@@ -44,10 +41,6 @@ def simulate(body: Body, seed: int = 1, *, with_keys: bool = True) -> None:
 
     with full_pass.compared():
         shapes.simulate(checked, build)
-
-
-def new_volume(name: str = "v", **options: Any) -> requests.CreateVolume:
-    return requests.CreateVolume(name=name, size_bytes=GRAINS * MIB, encrypt=True, **options)
 
 
 def attach(head: NodeId = HEAD, name: str = "v") -> requests.AttachVolume:

@@ -11,77 +11,32 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.disks import (
+    HEAD,
+    SPREAD,
+    Redundancy,
+    is_empty,
+    is_of_one_size,
+    is_ok,
+    media_of,
+    says,
+    spread_with_policy,
+    state_of,
+)
+from tests.sim.fixtures.volumes import SMALL, Recorder, at_the_end, attached, legs_on, simulate
 from tests.sim.survey import Watch
-from tests.sim.test_cluster import SMALL, Recorder, at_the_end, attached, legs_on, simulate
-from tests.sim.test_matrix import SPREAD, _is_ok, _says, media_of
 from tests.tiers import Select, long_except, sweep
-from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import DiskState
 from vastskyd.model.cluster.smart import SmartHealth, SmartLimits
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.ports.md import MemberState
 from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
-from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.disks import FAILING, WELL, FakeMedia
 
-HEAD = "h1"
 FOUND_S = 45.0
 STORES = ("s1", "s2", "s3", "s4")
-
-
-def spread(policy: Policy = POLICY) -> SimCluster:
-    return SimCluster(62, SPREAD, policy=policy)
-
-
-class Redundancy:
-    """Looks all the time whether a segment has fewer legs in sync than copies: by the manager's
-    records, by the array, and by what is said."""
-
-    def __init__(self, cluster: SimCluster, copies: int, head: str = HEAD) -> None:
-        self._cluster = cluster
-        self._copies = copies
-        self._head = head
-        self.most = 0
-
-    async def run(self) -> None:
-        while True:
-            self._look()
-            if (await self._cluster.volume("v")).health != "redundant":
-                self._tell("status says that it is not redundant")
-            await asyncio.sleep(0.02)
-
-    def _look(self) -> None:
-        for segment in self._cluster.state_of("v").segments:
-            self.most = max(self.most, len(segment.in_sync()))
-            if len(segment.in_sync()) < self._copies:
-                self._tell(f"segment {segment.index} has {segment.in_sync()} in sync")
-        for block in self._cluster.world.hosts[self._head].kernel.blocks.values():
-            if isinstance(block, FakeArray):
-                whole = [m for m in block.members if m.state is MemberState.IN_SYNC]
-                if len(whole) < self._copies:
-                    self._tell(f"{block.name} has {len(whole)} legs in sync")
-
-    def _tell(self, what: str) -> None:
-        self._cluster.world.failures.append(what)
-
-
-async def state_of(cluster: SimCluster, serial: str) -> DiskState:
-    (disk,) = [disk for disk in cluster.state().disks.values() if disk.serial == serial]
-    return disk.state
-
-
-async def is_empty(cluster: SimCluster, host: str) -> bool:
-    return await legs_on(cluster, host) == 0
-
-
-def is_of_one_size(cluster: SimCluster, head: str = HEAD) -> bool:
-    """No array is left with a place too many."""
-    blocks = cluster.world.hosts[head].kernel.blocks.values()
-    copies = cluster.state_of("v").copies
-    return all(block.copies == copies for block in blocks if isinstance(block, FakeArray))
 
 
 @pytest.mark.parametrize("copies", long_except([2, 3], 2))
@@ -95,7 +50,7 @@ def test_failing_disk_is_evacuated_without_losing_redundancy(copies: int) -> Non
         watch = cluster.spawn(Watch(cluster).run())
         media_of(cluster, "s1").smart = FAILING
         said = "disk s1:/dev/disk/by-id/s1-0 is failing: SMART predicts a failure (its reliability"
-        await cluster.until("it is said", FOUND_S, lambda: _says(cluster, said))
+        await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
         await cluster.until("its legs are elsewhere", 120, lambda: is_empty(cluster, "s1"))
         await cluster.until("all is whole", 60, cluster.redundant)
         await cluster.until("no place is left over", 30, lambda: is_of_one_size(cluster))
@@ -108,15 +63,15 @@ def test_failing_disk_is_evacuated_without_losing_redundancy(copies: int) -> Non
         events = await cluster.events()
         assert {"disk-failing", "leg-moving", "leg-in-sync", "leg-moved"} <= set(events)
         assert "leg-lost" not in events
-        assert await _says(cluster, "no volume uses it any more")
+        assert await says(cluster, "no volume uses it any more")
         assert await state_of(cluster, "s1-0") is DiskState.FAILING
         await cluster.until("it is wiped", 60, lambda: _is_wiped(cluster))
         await cluster.do(requests.RetireDisk(disk="s1:/dev/disk/by-id/s1-0"))
         cluster.world.hosts["s1"].pull("s1-0")
-        await cluster.until("nothing is left to say", 30, lambda: _is_ok(cluster))
+        await cluster.until("nothing is left to say", 30, lambda: is_ok(cluster))
         await at_the_end(cluster, HEAD)
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 def _is_wiped(cluster: SimCluster) -> bool:
@@ -136,7 +91,7 @@ def test_legs_move_one_after_the_other() -> None:
         assert most == 1
         await at_the_end(cluster, HEAD)
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 def test_failing_disk_is_reported_and_used_until_there_is_a_spare() -> None:
@@ -146,7 +101,7 @@ def test_failing_disk_is_reported_and_used_until_there_is_a_spare() -> None:
         looks = cluster.spawn(Redundancy(cluster, 3).run())
         media_of(cluster, "s1").smart = FAILING
         said = "no other storage host is available for the legs of v, which continue to use it"
-        await cluster.until("it is said", FOUND_S, lambda: _says(cluster, said))
+        await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
         before = cluster.checker.acknowledged
         await asyncio.sleep(60)
         assert cluster.checker.acknowledged > before
@@ -180,7 +135,7 @@ def test_nothing_is_placed_on_a_failing_disk() -> None:
             await cluster.create(name, 8 * MIB)
         assert "s1-0" not in _serials(cluster)
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 async def _is(cluster: SimCluster, serial: str, state: DiskState) -> bool:
@@ -196,14 +151,14 @@ def test_detached_volume_moves_automatically() -> None:
         await cluster.detach()
         media_of(cluster, "s1").smart = FAILING
         said = "the legs of v are moved off it as soon as a head is available"
-        await cluster.until("it is said", FOUND_S, lambda: _says(cluster, said))
+        await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
         assert await legs_on(cluster, "s1")
         await cluster.until("its legs are elsewhere", 120, lambda: is_empty(cluster, "s1"))
         await cluster.until("all is whole", 60, cluster.redundant)
         await cluster.attach(head="h2")
         await cluster.checker.read_all("h2", "v")
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 def test_a_volume_of_one_copy_is_named() -> None:
@@ -212,12 +167,12 @@ def test_a_volume_of_one_copy_is_named() -> None:
         for name in STORES:
             media_of(cluster, name).smart = FAILING
         said = "the only copy of v is on it: add another with `vastskyctl volume set v --copies 2`"
-        await cluster.until("it is said", FOUND_S, lambda: _says(cluster, said))
+        await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
         await cluster.attach(head=HEAD)
         assert await cluster.checker.write(HEAD, "v", 1)
         await cluster.checker.read_all(HEAD, "v")
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 @pytest.mark.parametrize("asleep", [True, False])
@@ -231,9 +186,9 @@ def test_disk_passes_smart_again(asleep: bool) -> None:
         assert await _is(cluster, "s1-0", DiskState.FAILING) is asleep
         media.asleep = False
         await cluster.until("well", FOUND_S, lambda: _is(cluster, "s1-0", DiskState.ONLINE))
-        assert await _is_ok(cluster)
+        assert await is_ok(cluster)
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 def test_a_warning_is_shown_and_not_acted_on() -> None:
@@ -243,8 +198,8 @@ def test_a_warning_is_shown_and_not_acted_on() -> None:
         media = media_of(cluster, "s1")
         media.smart = msgspec.structs.replace(WELL, reallocated=8, temperature_c=71)
         said = "disk s1:/dev/disk/by-id/s1-0: its reallocated sectors grew from 0 to 8"
-        await cluster.until("it is said", FOUND_S, lambda: _says(cluster, said))
-        assert await _says(cluster, "its temperature is 71 °C")
+        await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
+        assert await says(cluster, "its temperature is 71 °C")
         await asyncio.sleep(60)
         assert (await cluster.events()).count("disk-warning") == 2
         assert await _is(cluster, "s1-0", DiskState.ONLINE)
@@ -256,17 +211,17 @@ def test_a_warning_is_shown_and_not_acted_on() -> None:
         assert len(view.smart.warnings) == 2
         await at_the_end(cluster, HEAD)
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 def test_thresholds_come_from_the_policy() -> None:
     async def body(cluster: SimCluster) -> None:
         media_of(cluster, "s1").smart = msgspec.structs.replace(WELL, reallocated=8)
         await asyncio.sleep(FOUND_S)
-        assert await _is_ok(cluster)
+        assert await is_ok(cluster)
 
     quiet = replace(POLICY, smart=SmartLimits(reallocated=9))
-    simulate(body, lambda: spread(quiet))
+    simulate(body, lambda: spread_with_policy(quiet))
 
 
 @pytest.mark.parametrize("asleep", [True, False])
@@ -284,9 +239,9 @@ def test_a_failing_disk_is_not_enrolled_unless_told_to(asleep: bool) -> None:
         await cluster.do(msgspec.structs.replace(request, failing=True))
         await asyncio.sleep(FOUND_S)
         assert await _is(cluster, "bad", DiskState.ONLINE)
-        assert await _says(cluster, "it was enrolled although SMART predicts a failure")
+        assert await says(cluster, "it was enrolled although SMART predicts a failure")
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 # --- more goes wrong meanwhile ------------------------------------------------------------
@@ -359,7 +314,7 @@ def test_something_else_fails_during_the_move(
             await cluster.until("retired", 60, lambda: _is_retired(cluster))
         await at_the_end(cluster, HEAD)
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 async def _is_retired(cluster: SimCluster) -> bool:
@@ -406,12 +361,12 @@ def test_a_crash_anywhere_in_the_move_of_a_leg(
     select: Select, host: str, prefixes: tuple[str, ...]
 ) -> None:
     recorder = Recorder()
-    simulate(partial(_move_everything, recorder), spread)
+    simulate(partial(_move_everything, recorder), spread_with_policy)
     places = recorder.places(host, prefixes)
     assert places
     for place in select(places):
         plan = ScriptedFaults({place: Fault(FaultKind.CRASH)})
         try:
-            simulate(partial(_move_everything, plan), spread)
+            simulate(partial(_move_everything, plan), spread_with_policy)
         except Exception as error:
             raise AssertionError(f"crash at {place}: {error}") from error

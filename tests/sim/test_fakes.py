@@ -7,6 +7,7 @@ import pytest
 
 from tests.sim import by_hand
 from tests.sim.by_hand import UUID, Stack
+from tests.sim.fixtures.caches import drop, write_later
 from tests.tiers import long_except
 from vastskyd.model import device_names
 from vastskyd.model.errors import (
@@ -47,23 +48,6 @@ async def settled(stack: Stack) -> MdArray:
         if array.sync_action == "idle" and len(whole) == stack.copies:
             return array
         await asyncio.sleep(0.1)
-
-
-async def write_later(stack: Stack, grain: int, tag: int) -> "asyncio.Task[None]":
-    task = asyncio.create_task(stack.write(grain, tag))
-    await asyncio.sleep(6.0)
-    return task
-
-
-async def drop(stack: Stack, number: int) -> "asyncio.Task[None]":
-    """The leg's host dies under a write; the daemon ends the hold."""
-    stack.world.power_cut(f"store{number}")
-    write = await write_later(stack, 3, 33)
-    assert not write.done()
-    await stack.head.kernel.dm.stop_queueing(stack.leg(number))
-    await asyncio.sleep(0.3)
-    assert write.done()
-    return write
 
 
 async def come_back(stack: Stack, number: int, *, fresh: bool) -> None:

@@ -6,8 +6,8 @@ import pytest
 
 from tests.sim.accidents import Plots
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import at_the_end, attached, health, legs_on, simulate
-from tests.sim.test_matrix import media_of
+from tests.sim.fixtures.disks import media_of
+from tests.sim.fixtures.volumes import at_the_end, attached, health, legs_on, simulate
 from vastskyd.head.connections import retry_pause_s
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState

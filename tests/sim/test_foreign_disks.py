@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.disks import ENROL, PATH, plugged_in
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import ConflictError
@@ -15,16 +16,6 @@ from vastskyd.model.ondisk.disk_metadata_codec import encode
 from vastskyd.model.ondisk.disk_metadata_slots import Current, choose
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import FakeMedia
-
-PATH = "/dev/disk/by-id/extra"
-ENROL = requests.EnrolDisk(node=NodeId("s1"), path=PATH)
-
-
-async def plugged_in(cluster: SimCluster, found: str = "") -> FakeMedia:
-    media = FakeMedia("extra", 128 * MIB, found=found, data={2: 77})
-    cluster.world.hosts["s1"].insert(media)
-    await asyncio.sleep(5)
-    return media
 
 
 def untouched(media: FakeMedia) -> bool:

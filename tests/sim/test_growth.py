@@ -7,8 +7,8 @@ import pytest
 
 from tests.sim.accidents import Plots
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.test_cluster import at_the_end, attached, simulate
-from tests.sim.test_recover import lose, recover
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.volumes import at_the_end, attached, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState

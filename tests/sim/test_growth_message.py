@@ -1,7 +1,7 @@
 """The size that `volume grow` reports."""
 
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.units import GIB, MIB

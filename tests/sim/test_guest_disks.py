@@ -7,14 +7,14 @@ import pytest
 
 from tests.sim import backups, shapes
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_sector_sizes import are_on, with_4kn_disks
+from tests.sim.fixtures.disks import are_on, with_4kn_disks
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.services import device, grow
+from tests.sim.fixtures.volumes import simulate
 from tests.tiers import long_except
 from vastskyd.manager.derived import desired_state
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
-from vastskyd.model.device_names import GUEST_SUFFIX, volume_dm_name
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError, NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import KIB, MIB, TIB
@@ -35,13 +35,6 @@ def guest(size_bytes: int = ODD_BYTES, **more: object) -> requests.CreateVolume:
     return requests.CreateVolume(name="v", size_bytes=size_bytes, for_guest=True, **more)
 
 
-def device(cluster: SimCluster, name: str = "v", host: str = "") -> tuple[int, bool]:
-    """Returns the size of the volume's device, and whether its UUID hides it from udev."""
-    blocks = cluster.world.hosts[host or cluster.attached_on(name)].kernel.blocks.values()
-    (block,) = (each for each in blocks if getattr(each, "dm_name", "") == volume_dm_name(name))
-    return block.size_bytes, block.uuid.endswith(GUEST_SUFFIX)
-
-
 def run_older(monkeypatch: pytest.MonkeyPatch, older: Collection[str]) -> None:
     content = NodeAgent._content
 
@@ -50,10 +43,6 @@ def run_older(monkeypatch: pytest.MonkeyPatch, older: Collection[str]) -> None:
         return revision, parts | {"guest_disks": agent._node not in older}, problems
 
     monkeypatch.setattr(NodeAgent, "_content", as_older)
-
-
-async def grow(cluster: SimCluster, size_bytes: int, name: str = "v") -> None:
-    await cluster.do(requests.GrowVolume(volume=name, size_bytes=size_bytes))
 
 
 @pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "thin"))

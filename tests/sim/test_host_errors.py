@@ -6,8 +6,8 @@ from dataclasses import dataclass
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_foreign_disks import ENROL, PATH, plugged_in
+from tests.sim.fixtures.disks import ENROL, PATH, plugged_in
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.ids import NodeId

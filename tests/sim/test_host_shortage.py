@@ -5,11 +5,10 @@ from functools import partial
 import pytest
 
 from tests.sim.cluster import RACKED, RACKS, SimCluster
+from tests.sim.fixtures.disks import TO_HDD, create, says
+from tests.sim.fixtures.rebalancing import hosts
 from tests.sim.moves import add_disk
 from tests.sim.shapes import simulate
-from tests.sim.test_disk_classes import TO_HDD, create
-from tests.sim.test_rebalance import hosts
-from tests.sim.test_sector_sizes import _says
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import NoSpaceError
@@ -24,7 +23,7 @@ def test_raid5_without_a_spare_host(is_attached: bool) -> None:
             await cluster.attach(head="n1")
         cluster.world.power_cut("n3")
         reason = "no other storage host is available for a rebuild"
-        await cluster.until(reason, 200, lambda: _says(cluster, reason))
+        await cluster.until(reason, 200, lambda: says(cluster, reason))
 
     simulate(body, partial(hosts, 3))
 
@@ -35,7 +34,7 @@ def test_full_spare_host_is_a_lack_of_space() -> None:
         await cluster.attach(head="h1")
         cluster.world.power_cut("s3")
         reason = "no disk of another node has space for a rebuild"
-        await cluster.until(reason, 200, lambda: _says(cluster, reason))
+        await cluster.until(reason, 200, lambda: says(cluster, reason))
 
     simulate(body, lambda: SimCluster(0))
 

@@ -9,10 +9,10 @@ import pytest
 from tests.sim import stores
 from tests.sim.backups import BACK_UP, PASSWORD, URL
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.hosts import maintain
+from tests.sim.fixtures.managers import set_managers
+from tests.sim.fixtures.volumes import simulate
 from tests.sim.moves import add_disk
-from tests.sim.test_cluster import simulate
-from tests.sim.test_maintenance import maintain
-from tests.sim.test_manager_changes import set_managers
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Layout, Role

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX, changed_labels
 from vastskyd.model.errors import InvalidError

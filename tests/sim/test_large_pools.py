@@ -7,10 +7,10 @@ import pytest
 
 from tests.sim import shapes
 from tests.sim.cluster import TUNING, SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_pool_growth import TWO_STORES, attach_idle, problems, spacious
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_snapshots import HEAD, make
+from tests.sim.fixtures.pools import TWO_STORES, attach_idle, problems, spacious
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.snapshots import HEAD, make
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.manager.state import pools
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState

@@ -4,7 +4,7 @@ import pytest
 
 from tests.sim import backups, full_pass, shapes
 from tests.sim.cluster import SimCluster
-from tests.sim.test_guest_disks import device, grow
+from tests.sim.fixtures.services import device, grow
 from vastskyd.manager.state.pools import allocated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState

@@ -5,9 +5,8 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_copies import made_of
-from tests.sim.test_returning_legs import host_of, segment
+from tests.sim.fixtures.legs import host_of, made_of, segment
+from tests.sim.fixtures.volumes import simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout

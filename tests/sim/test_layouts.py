@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster
-from tests.sim.test_cluster import SMALL, Recorder, at_the_end, attached, simulate
-from tests.sim.test_copies import made_of, released
+from tests.sim.fixtures.legs import made_of, released
+from tests.sim.fixtures.volumes import SMALL, Recorder, at_the_end, attached, simulate
 from tests.tiers import Select, long_except, sweep
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState

@@ -6,11 +6,7 @@ from functools import partial
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.full_pass import compared
-from tests.sim.moves import add_disk, all_extents, legs_by_disk, redundancy_kept
-from tests.sim.parity import fill, hosts_of
-from tests.sim.shapes import simulate
-from tests.sim.test_rebalance import (
+from tests.sim.fixtures.rebalancing import (
     REBALANCE,
     copying,
     hosts,
@@ -18,6 +14,10 @@ from tests.sim.test_rebalance import (
     settled,
     used_volume,
 )
+from tests.sim.full_pass import compared
+from tests.sim.moves import add_disk, all_extents, legs_by_disk, redundancy_kept
+from tests.sim.parity import fill, hosts_of
+from tests.sim.shapes import simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout, Role

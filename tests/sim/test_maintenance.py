@@ -7,9 +7,10 @@ from functools import partial
 import pytest
 
 from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, SimCluster
-from tests.sim.test_cluster import attached, simulate
+from tests.sim.fixtures.hosts import maintain, node
+from tests.sim.fixtures.volumes import attached, simulate
 from tests.tiers import long_except
-from vastskyd.model.api import requests, views
+from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
@@ -18,18 +19,8 @@ from vastskyd.model.units import MIB
 MOVED = {"leg-replaced", "leg-moving", "node-unreachable"}
 
 
-async def node(cluster: SimCluster, name: str) -> views.NodeView:
-    (found,) = (await cluster.ask(requests.ListNodes(node=name))).nodes
-    assert isinstance(found, views.NodeView)
-    return found
-
-
 async def extents(cluster: SimCluster) -> Collection[str]:
     return {leg.extent for _, _, leg in cluster.state().legs()}
-
-
-def maintain(name: str, **more: object) -> requests.MaintainNode:
-    return requests.MaintainNode(node=NodeId(name), **more)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("seed", long_except(range(3), 0))

@@ -5,20 +5,13 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, THREE_MANAGERS, TOGETHER, SimCluster
+from tests.sim.fixtures.hosts import maintain, still_running
+from tests.sim.fixtures.volumes import attached, simulate
 from tests.sim.shapes import INSTANT, converged
-from tests.sim.test_cluster import attached, simulate
-from tests.sim.test_maintenance import maintain
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB, TIB
-
-
-async def still_running(cluster: SimCluster, job: Job) -> str:
-    """Returns the message of a job that does not end within 20 s."""
-    (shown,) = (await cluster.ask(requests.ShowJob(job=job.id, wait_s=20.0))).jobs
-    assert shown.state is JobState.RUNNING, shown.message
-    return shown.message
 
 
 async def hosts_of(cluster: SimCluster) -> set[str]:

@@ -6,8 +6,8 @@ import pytest
 
 from tests.sim.certified import CertifiedCluster, FakeCa
 from tests.sim.cluster import THREE_MANAGERS, SimCluster
-from tests.sim.test_cluster import attached, simulate
-from tests.sim.test_managers import have, leader, managers
+from tests.sim.fixtures.managers import have, leader, managers, set_managers
+from tests.sim.fixtures.volumes import attached, simulate
 from tests.tiers import long_except
 from vastskyd.manager.certificates import Certifier
 from vastskyd.model.api import requests
@@ -19,10 +19,6 @@ from vastskyd.node.agent import NodeAgent
 from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.simulator.shared_records import FakeManagerMembers, FakeSharedRecords
 from vastskyd.simulator.world import Hardware
-
-
-def set_managers(*names: str) -> requests.SetManagers:
-    return requests.SetManagers(managers=tuple(map(NodeId, names)))
 
 
 def followers(cluster: SimCluster) -> list[str]:

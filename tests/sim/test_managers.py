@@ -6,19 +6,15 @@ import contextlib
 import pytest
 
 from tests.sim.cluster import THREE_MANAGERS, SimCluster
-from tests.sim.test_cluster import attached, simulate
+from tests.sim.fixtures.managers import have, leader, managers
+from tests.sim.fixtures.volumes import attached, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, ExistsError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
 DECIDED_S = 10.0
-
-
-def leader(cluster: SimCluster) -> str:
-    return cluster.world.shared.leader
 
 
 @pytest.mark.parametrize("seed", long_except(range(4), 0))
@@ -105,16 +101,6 @@ def test_a_leader_that_was_cut_off_is_obeyed_by_nobody() -> None:
         assert status.manager == leader(cluster) != NodeId(before)
 
     simulate(body, lambda: SimCluster(8, THREE_MANAGERS))
-
-
-async def managers(cluster: SimCluster) -> set[str]:
-    shown = await cluster.ask(requests.ListNodes())
-    return {node.id for node in shown.nodes if Role.MANAGER in node.roles}
-
-
-async def have(cluster: SimCluster, *names: str) -> None:
-    await cluster.do(requests.SetManagers(managers=tuple(map(NodeId, names))))
-    assert await managers(cluster) == set(names)
 
 
 @pytest.mark.parametrize("seed", long_except(range(3), 0))

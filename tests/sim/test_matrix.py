@@ -9,14 +9,13 @@ import pytest
 
 from tests.sim.cluster import (
     LEG_TIMEOUT_S,
-    RACKED,
     REBUILD_DELAY_S,
     SMART_INTERVAL_S,
-    Shape,
     SimCluster,
 )
+from tests.sim.fixtures.disks import SPREAD, is_ok, media_of, says
+from tests.sim.fixtures.volumes import at_the_end, attached, legs_on, simulate
 from tests.sim.survey import Watch
-from tests.sim.test_cluster import at_the_end, attached, legs_on, simulate
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
@@ -27,13 +26,6 @@ from vastskyd.simulator.kernel.disks import FAILING, FakeMedia
 NOTICED_S = LEG_TIMEOUT_S + 4.0
 SAID_S = 5.0
 HEAD = "h1"
-# The manager is no head here, and a fourth storage host is to spare.
-SPREAD: Shape = {
-    "h1": RACKED["h2"],
-    "h2": RACKED["h2"],
-    "m": ((RACKED["h1"][0][0],), 0),
-    **dict.fromkeys(("s1", "s2", "s3", "s4"), (RACKED["a1"][0], 1)),
-}
 
 
 @dataclass(frozen=True)
@@ -48,10 +40,6 @@ class Case:
     copies: int = 2
     waits: bool = False
     lasts_s: float = 20.0
-
-
-def media_of(cluster: SimCluster, host: str) -> FakeMedia:
-    return cluster.world.hosts[host].media[0]
 
 
 def with_leg(act: Callable[[SimCluster, str], object]) -> Callable[[SimCluster], Awaitable[None]]:
@@ -288,7 +276,7 @@ def test_fault(name: str) -> None:
         watch = cluster.spawn(Watch(cluster).run())
         await case.happens(cluster)
         if case.said:
-            await cluster.until("it is said", NOTICED_S + SAID_S, lambda: _says(cluster, case.said))
+            await cluster.until("it is said", NOTICED_S + SAID_S, lambda: says(cluster, case.said))
         await asyncio.sleep(case.lasts_s)
         before = cluster.checker.acknowledged
         await asyncio.sleep(8)
@@ -296,17 +284,9 @@ def test_fault(name: str) -> None:
         if case.mended is not None:
             await case.mended(cluster)
         await cluster.until("redundant", REBUILD_DELAY_S + 90, cluster.redundant)
-        await cluster.until("nothing is left to say", 90, lambda: _is_ok(cluster))
+        await cluster.until("nothing is left to say", 90, lambda: is_ok(cluster))
         assert cluster.checker.acknowledged > before
         watch.cancel()
         await at_the_end(cluster, HEAD)
 
     simulate(body, lambda: SimCluster(60, SPREAD))
-
-
-async def _says(cluster: SimCluster, words: str) -> bool:
-    return any(words in said for said in (await cluster.status()).problems)
-
-
-async def _is_ok(cluster: SimCluster) -> bool:
-    return (await cluster.status()).health == "ok"

@@ -7,9 +7,8 @@ import pytest
 
 from tests.sim.accidents import Plots
 from tests.sim.cluster import LEG_TIMEOUT_S, RACKED, RACKS, REBUILD_DELAY_S, SimCluster
-from tests.sim.storm import Weather, carry_out, next_request
-from tests.sim.survey import Watch
-from tests.sim.test_cluster import (
+from tests.sim.fixtures.disks import spread
+from tests.sim.fixtures.volumes import (
     SMALL,
     Recorder,
     at_the_end,
@@ -19,7 +18,8 @@ from tests.sim.test_cluster import (
     simulate,
     writing,
 )
-from tests.sim.test_matrix import SPREAD
+from tests.sim.storm import Weather, carry_out, next_request
+from tests.sim.survey import Watch
 from tests.tiers import Select, long_except, sweep
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
@@ -29,11 +29,6 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
 from vastskyd.simulator.kernel.disks import FakeMedia
-
-
-def spread() -> SimCluster:
-    return SimCluster(61, SPREAD)
-
 
 # --- heads --------------------------------------------------------------------------------------
 

@@ -5,36 +5,22 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.sim import storm, test_cluster, test_failover, test_returning_legs
+from tests.sim import storm
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_returning_legs import GRAINS, content, host_of, segment, written
+from tests.sim.fixtures import failover_scenarios, fault_scenarios, leg_scenarios
+from tests.sim.fixtures.legs import (
+    GRAINS,
+    Mirrored,
+    content,
+    copies_on,
+    host_of,
+    media_of,
+    segment,
+    written,
+)
+from tests.sim.fixtures.volumes import simulate
 from tests.tiers import long_except
 from vastskyd.model.cluster.records import Layout
-from vastskyd.model.ids import ExtentId
-from vastskyd.simulator.kernel.disks import FakeMedia
-from vastskyd.simulator.kernel.dm import DmBlock
-from vastskyd.simulator.kernel.mirror import FakeMirror
-
-
-class Mirrored(SimCluster):
-    layout = Layout.MIRROR
-
-
-def copies_on(cluster: SimCluster, head: str) -> FakeMirror:
-    blocks = cluster.world.hosts[head].kernel.blocks.values()
-    (mirror,) = [
-        block.table
-        for block in blocks
-        if isinstance(block, DmBlock)
-        and isinstance(block.table, FakeMirror)
-        and block.dm_name.startswith("vastsky-copies-")
-    ]
-    return mirror
-
-
-def media_of(cluster: SimCluster, extent: ExtentId) -> FakeMedia:
-    return cluster.world.hosts[host_of(cluster, extent)].media[0]
 
 
 async def cut_under_a_write(cluster: SimCluster, grain: int) -> None:
@@ -81,11 +67,11 @@ def test_random_faults_converge_without_data_loss(
 @pytest.mark.parametrize(
     "script",
     [
-        test_cluster.test_a_pulled_disk_is_rebuilt_elsewhere_at_once,
-        test_cluster.test_a_storage_host_that_returns_soon_brings_its_legs_back,
-        test_cluster.test_a_fenced_head_that_reaches_one_leg_acknowledges_nothing,
-        test_failover.test_a_volume_goes_to_its_standby_head_when_its_own_loses_power,
-        test_returning_legs.test_a_leg_is_in_the_set_once_it_has_everything,
+        fault_scenarios.test_a_pulled_disk_is_rebuilt_elsewhere_at_once,
+        fault_scenarios.test_a_storage_host_that_returns_soon_brings_its_legs_back,
+        fault_scenarios.test_a_fenced_head_that_reaches_one_leg_acknowledges_nothing,
+        failover_scenarios.test_a_volume_goes_to_its_standby_head_when_its_own_loses_power,
+        leg_scenarios.test_a_leg_is_in_the_set_once_it_has_everything,
     ],
 )
 def test_scripted_fault(script: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,10 +5,9 @@ import asyncio
 import msgspec
 
 from tests.sim.cluster import POLICY, SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_mirror import Mirrored, copies_on, media_of
-from tests.sim.test_returning_legs import GRAINS, content, host_of, segment
-from tests.sim.test_unclean_recovery import HOSTS
+from tests.sim.fixtures.legs import GRAINS, Mirrored, content, copies_on, host_of, media_of, segment
+from tests.sim.fixtures.recovery import HOSTS
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.head.shutdown import HeadShutdown
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind

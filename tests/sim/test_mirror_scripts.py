@@ -5,7 +5,16 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import (
+from tests.sim.fixtures.failover_scenarios import (
+    test_a_failover_from_a_head_that_works,
+    test_a_head_that_others_reach_keeps_its_volume,
+    test_a_volume_goes_to_its_standby_head_when_its_own_loses_power,
+    test_a_volume_whose_last_head_was_not_fenced_can_be_attached,
+    test_failover_attach_is_retried_after_its_timeout,
+    test_new_manager_waits_for_hosts_before_a_failover,
+    test_volume_stays_with_its_last_head_until_it_is_fenced,
+)
+from tests.sim.fixtures.fault_scenarios import (
     test_a_crash_anywhere,
     test_a_disk_pulled_under_writes_is_missing_and_not_failed,
     test_a_disk_that_fails_is_rebuilt_elsewhere_at_once,
@@ -25,20 +34,11 @@ from tests.sim.test_cluster import (
     test_head_reassembles_its_volume_after_a_power_cut,
     test_the_disk_of_the_last_leg_comes_back,
 )
-from tests.sim.test_failover import (
-    test_a_failover_from_a_head_that_works,
-    test_a_head_that_others_reach_keeps_its_volume,
-    test_a_volume_goes_to_its_standby_head_when_its_own_loses_power,
-    test_a_volume_whose_last_head_was_not_fenced_can_be_attached,
-    test_failover_attach_is_retried_after_its_timeout,
-    test_new_manager_waits_for_hosts_before_a_failover,
-    test_volume_stays_with_its_last_head_until_it_is_fenced,
-)
-from tests.sim.test_late_writes import (
+from tests.sim.fixtures.leg_scenarios import (
     test_a_disk_too_slow_for_any_request_does_not_stop_writes_for_ever,
+    test_a_leg_is_in_the_set_once_it_has_everything,
     test_a_write_is_not_overtaken_by_its_first_try,
 )
-from tests.sim.test_returning_legs import test_a_leg_is_in_the_set_once_it_has_everything
 from vastskyd.model.cluster.records import Layout
 
 # test_mirror.py runs some of them in the default tier.

@@ -3,8 +3,8 @@
 import asyncio
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_matrix_more import spread
+from tests.sim.fixtures.disks import spread
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.ids import NodeId
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from tests.sim import shapes
 from tests.sim.backups import BACK_UP, prepare, shown, simulate, succeeds
 from tests.sim.cluster import POLICY, SimCluster
-from tests.sim.test_maintenance_safety import still_running
+from tests.sim.fixtures.hosts import still_running
 from vastskyd.manager.commands import maintenance
 from vastskyd.manager.service import Manager
 from vastskyd.model.api import requests

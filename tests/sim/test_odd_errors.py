@@ -7,7 +7,7 @@ import logging
 import pytest
 
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.test_cluster import attached, simulate
+from tests.sim.fixtures.volumes import attached, simulate
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.errors import DeviceError, FailedError
 from vastskyd.ports import watchdog

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from tests.sim.test_commits import NODE, FullStore, with_manager
+from tests.sim.fixtures.managers import NODE, FullStore, with_manager
 from vastskyd.manager.service import Manager
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role

@@ -1,30 +1,13 @@
 """Heads that have copies themselves: md reads from these alone, as long as they are there."""
 
 from tests.sim.cluster import Shape, SimCluster
-from tests.sim.test_cluster import at_the_end, attached, simulate
-from tests.sim.test_returning_legs import host_of
+from tests.sim.fixtures.legs import read_hosts
+from tests.sim.fixtures.volumes import at_the_end, attached, simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.device_names import LegName
-from vastskyd.simulator.kernel.array import FakeArray
-from vastskyd.simulator.kernel.dm import DmBlock
 
 BOTH = (Role.STORAGE, Role.HEAD)
 SHAPE: Shape = {"m": ((Role.MANAGER,), 0), **dict.fromkeys("abc", (BOTH, 1))}
-
-
-def read_hosts(cluster: SimCluster, head: str) -> set[str]:
-    """The hosts from which the head's md reads."""
-    blocks = cluster.world.hosts[head].kernel.blocks.values()
-    arrays = [each for each in blocks if isinstance(each, FakeArray)]
-    legs = [member for array in arrays for member in array.in_sync()]
-    found = set()
-    for leg in [each for each in legs if not each.write_mostly] or legs:
-        assert isinstance(leg.block, DmBlock)
-        name = LegName.parse(leg.block.uuid)
-        assert name is not None
-        found.add(host_of(cluster, name.extent))
-    return found
 
 
 def test_a_head_reads_from_its_own_copy_while_that_is_there() -> None:

@@ -1,17 +1,27 @@
 """Tests conversions from, to and between layouts with parity, while the volume is in use."""
 
 import asyncio
-from collections.abc import Callable
 
 import pytest
 
 from tests.sim import full_pass
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.layout_changes import (
+    HEAD,
+    RAID1,
+    RAID5,
+    RAID6,
+    as_soon_as,
+    check_geometry,
+    converted,
+    in_use,
+    numbers,
+    to,
+)
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.volumes import Recorder, at_the_end
 from tests.sim.parity import create_parity, fill, hosts_of, parity_cluster
 from tests.sim.shapes import INSTANT, simulate
-from tests.sim.test_cluster import Recorder, at_the_end, writing
-from tests.sim.test_parity_changes_requests import RAID1, RAID5, RAID6, check_geometry, to
-from tests.sim.test_recover import lose, recover
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -21,7 +31,6 @@ from vastskyd.model.units import GIB, MIB, TIB
 from vastskyd.simulator.faults import Fault, FaultKind, FaultPlan, NoFaults, ScriptedFaults
 
 Geometry = tuple[Layout, int]
-HEAD = "n2"
 CHANGES = [
     ((RAID5, 3), (RAID5, 4)),
     ((RAID5, 4), (RAID5, 3)),
@@ -35,42 +44,6 @@ CHANGES = [
     ((RAID5, 3), (Layout.LINEAR, 1)),
 ]
 STATES = [LegState.REBUILDING, LegState.JOINING, LegState.BEHIND]
-
-
-def numbers(layout: Layout, legs: int) -> dict[str, int]:
-    return {"legs" if layout in (RAID5, RAID6) else "copies": legs}
-
-
-async def in_use(
-    cluster: SimCluster, layout: Layout = RAID5, legs: int = 3, segments: int = 2, **fields: bool
-) -> None:
-    """Attaches the volume v, writes to half of it, and keeps writing to a few grains."""
-    await create_parity(
-        cluster, "v", segments * 16 * MIB, layout, **numbers(layout, legs), **fields
-    )
-    await cluster.attach(head=HEAD)
-    await fill(cluster, step=2)
-    writing(cluster, HEAD, grains=5, pause_s=0.5)
-
-
-async def converted(cluster: SimCluster, layout: Layout, legs: int, within_s: float = 300) -> None:
-    def is_converted() -> bool:
-        volume = cluster.state_of("v")
-        waiting = any(segment.layout or segment.change for segment in volume.segments)
-        return (volume.layout, volume.copies) == (layout, legs) and not waiting
-
-    await cluster.until(f"it has {legs} legs of {layout}", within_s, is_converted)
-    await cluster.until("redundant", within_s, cluster.redundant)
-    check_geometry(cluster, layout, legs)
-
-
-async def as_soon_as(condition: Callable[[], object]) -> None:
-    """Unlike `until`, this notices states that last only milliseconds."""
-    for _ in range(60_000):
-        if condition():
-            return
-        await asyncio.sleep(0.002)
-    raise AssertionError("the state was not reached")
 
 
 async def reaches(cluster: SimCluster, state: LegState, index: int = 0) -> None:

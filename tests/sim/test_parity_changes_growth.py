@@ -6,12 +6,21 @@ import pytest
 
 from tests.sim import backups
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.layout_changes import (
+    HEAD,
+    RAID1,
+    RAID5,
+    RAID6,
+    as_soon_as,
+    check_geometry,
+    converted,
+    in_use,
+    refusal,
+)
+from tests.sim.fixtures.snapshots import at_the_end as all_at_the_end
+from tests.sim.fixtures.volumes import at_the_end
 from tests.sim.parity import create_parity, fill, hosts_of, parity_cluster
 from tests.sim.shapes import simulate
-from tests.sim.test_clones import at_the_end as all_at_the_end
-from tests.sim.test_cluster import at_the_end
-from tests.sim.test_parity_changes import HEAD, as_soon_as, converted, in_use
-from tests.sim.test_parity_changes_requests import RAID1, RAID5, RAID6, check_geometry, refusal
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Encryption, Layout, Transport

@@ -1,55 +1,21 @@
 """Tests where volumes with parity are placed, and which requests are refused."""
 
 import asyncio
-from typing import Any
 
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.parity import create_parity, hosts_of, parity_cluster
+from tests.sim.fixtures.layout_changes import RAID1, RAID5, RAID6, check_geometry, new, refusal, to
+from tests.sim.parity import create_parity, parity_cluster
 from tests.sim.shapes import converged, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
 from vastskyd.model.cluster.records import Layout, Role
-from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, VastskyError
+from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.node.agent import NodeAgent
-
-RAID1, RAID5, RAID6 = Layout.RAID1, Layout.RAID5, Layout.RAID6
-
-
-def check_geometry(cluster: SimCluster, layout: Layout, legs: int, name: str = "v") -> None:
-    """Checks that all segments have this geometry, and that no journal is missing or left over."""
-    volume = cluster.state_of(name)
-    assert (volume.layout, volume.copies) == (layout, legs)
-    parity_legs = {RAID5: 1, RAID6: 2}.get(layout, 0)
-    for segment in volume.segments:
-        assert (segment.layout, segment.change, segment.copies) == (None, None, 0)
-        assert len(set(hosts_of(cluster, segment))) == len(segment.legs) == legs
-        found = segment.parity and (segment.parity.data_legs, segment.parity.parity_legs)
-        assert found == ((legs - parity_legs, parity_legs) if parity_legs else None)
-    named = sorted(each.parity.journal for each in volume.segments if each.parity)
-    assert sorted(journal.index for journal in volume.journals) == named
-    for journal in volume.journals:
-        assert len(set(hosts_of(cluster, journal))) == journal.copies == 2 * parity_legs
-
-
-def new(layout: Layout = RAID5, size_bytes: int = 16 * MIB, **fields: Any) -> requests.CreateVolume:
-    return requests.CreateVolume(name="w", size_bytes=size_bytes, layout=layout, **fields)
-
-
-def to(layout: Layout, **fields: Any) -> requests.SetLayout:
-    return requests.SetLayout(volume="v", layout=layout, **fields)
-
-
-async def refusal(
-    cluster: SimCluster, request: requests.ChangeRequest, kind: type[VastskyError] = NoSpaceError
-) -> str:
-    with pytest.raises(kind) as raised:
-        await cluster.ask(request)
-    return f"{raised.value.message}; {raised.value.hint}"
 
 
 @pytest.mark.parametrize(

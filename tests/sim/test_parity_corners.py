@@ -8,11 +8,11 @@ import pytest
 
 from tests.sim import backups, full_pass
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.hosts import maintain
+from tests.sim.fixtures.layout_changes import RAID1, RAID5, check_geometry, new, refusal, to
+from tests.sim.fixtures.legs import flip
 from tests.sim.parity import create_parity, fill, hosts_of, parity_cluster
 from tests.sim.shapes import converged, simulate
-from tests.sim.test_maintenance import maintain
-from tests.sim.test_parity_changes_requests import RAID1, RAID5, check_geometry, new, refusal, to
-from tests.sim.test_scrub import flip
 from vastskyd.manager.rebuild.settings import with_settings
 from vastskyd.manager.rules import migration
 from vastskyd.manager.service import Manager

@@ -1,101 +1,35 @@
 """Tests what the manager does when legs, journals and hosts of a volume with parity are lost."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 
-import msgspec
 import pytest
 
-from tests.sim.cluster import REBUILD_DELAY_S, Shape, SimCluster
-from tests.sim.parity import create_parity, fill, hosts_of
-from tests.sim.shapes import simulate
-from tests.sim.test_maintenance import maintain
-from tests.sim.test_scrub import flip
+from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.hosts import maintain
+from tests.sim.fixtures.legs import flip
+from tests.sim.fixtures.parity_faults import (
+    RAID5,
+    RAID6,
+    data,
+    disk_of,
+    extents,
+    failed_attach,
+    is_whole,
+    journal,
+    power_off,
+    run,
+    verify,
+    with_journal_apart,
+    written,
+)
+from tests.sim.parity import fill, hosts_of
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.jobs import Job, JobState
-from vastskyd.model.cluster.records import DiskState, Layout, LegState, Role, Segment
+from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.records import DiskState, Layout, LegState, Role
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import DiskId, ExtentId, NodeId
+from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-
-RAID5, RAID6 = Layout.RAID5, Layout.RAID6
-Body = Callable[[SimCluster], Awaitable[None]]
-
-
-def run(body: Body, hosts: int = 3, *, rotating: bool = False) -> None:
-    """Runs on storage hosts s1, s2 and so on, and the heads h1 (the manager) and h2."""
-    shape: Shape = {"h1": ((Role.MANAGER, Role.HEAD), 0), "h2": ((Role.HEAD,), 0)}
-    shape = {**shape, **{f"s{n}": ((Role.STORAGE,), 1) for n in range(1, hosts + 1)}}
-
-    def build() -> SimCluster:
-        cluster = SimCluster(0, shape, disk_bytes=256 * MIB)
-        for host in cluster.world.hosts.values() if rotating else ():
-            for media in host.media:
-                media.smart = msgspec.structs.replace(media.smart, wear_percent=None)
-        return cluster
-
-    simulate(body, build)
-
-
-async def written(
-    cluster: SimCluster, layout: Layout = RAID5, legs: int = 0, head: str = "h1", **fields: object
-) -> None:
-    await create_parity(cluster, layout=layout, legs=legs, **fields)  # type: ignore[arg-type]
-    await cluster.attach(head=head)
-    await fill(cluster, step=2)
-
-
-def data(cluster: SimCluster) -> Segment:
-    return cluster.state_of("v").segments[0]
-
-
-def journal(cluster: SimCluster) -> Segment:
-    parity = data(cluster).parity
-    assert parity is not None
-    return cluster.state_of("v").segment(parity.journal)
-
-
-def disk_of(cluster: SimCluster, segment: Segment, leg: int = 0) -> DiskId:
-    return cluster.state().extents[segment.legs[leg].extent].disk
-
-
-def extents(segment: Segment) -> set[ExtentId]:
-    return {leg.extent for leg in segment.legs}
-
-
-def is_whole(cluster: SimCluster) -> bool:
-    volume = cluster.state_of("v")
-    return all(
-        len(each.in_sync()) == len(each.legs) == volume.copies_of(each) and each.change is None
-        for each in volume.stored_segments()
-    )
-
-
-async def power_off(cluster: SimCluster, *hosts: str) -> None:
-    for host in hosts:
-        cluster.world.power_cut(host)
-    await asyncio.sleep(15)
-
-
-async def failed_attach(cluster: SimCluster, head: str = "h2", *, force: bool = False) -> Job:
-    request = requests.AttachVolume(volume="v", head=NodeId(head), force=force)
-    job = await cluster.job(await cluster.start_job(request))
-    assert job.state is JobState.FAILED, job
-    return job
-
-
-async def verify(cluster: SimCluster) -> None:
-    """Waits for full redundancy, reads everything, and deletes the volume."""
-    await cluster.until("all legs are in sync", 300, lambda: is_whole(cluster))
-    if not cluster.owner("v"):
-        await cluster.attach(head="h2")
-    await cluster.until("it is attached", 60, lambda: cluster.attached_on("v"))
-    await cluster.checker.read_all(cluster.owner("v"), "v")
-    await cluster.detach()
-    await cluster.delete()
-    await cluster.nothing_left()
-
 
 # --- replacing legs ---------------------------------------------------------------------------
 
@@ -204,17 +138,6 @@ def test_raid6_fails_over_without_two_hosts_of_its_journal(pair: tuple[int, int]
         await verify(cluster)
 
     run(body, hosts=5)
-
-
-async def with_journal_apart(cluster: SimCluster, layout: Layout = RAID5) -> list[str]:
-    """Writes to a volume whose journal is on the SSDs of new hosts j1, j2 and so on."""
-    hosts = ["j1", "j2"] if layout is RAID5 else ["j1", "j2", "j3", "j4"]
-    for name in hosts:
-        await cluster.join(name, Role.STORAGE, disks=1, disk_bytes=64 * MIB)
-    await asyncio.sleep(10)
-    await written(cluster, layout, legs=len(hosts) + 1, head="h2")
-    assert sorted(hosts_of(cluster, journal(cluster))) == hosts
-    return hosts
 
 
 def test_lost_journal_needs_force_and_the_parity_is_rewritten() -> None:

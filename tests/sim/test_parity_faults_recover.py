@@ -5,9 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.parity import create_parity, fill, hosts_of
-from tests.sim.test_cluster import writing
-from tests.sim.test_parity_faults import (
+from tests.sim.fixtures.parity_faults import (
     RAID5,
     RAID6,
     data,
@@ -22,7 +20,9 @@ from tests.sim.test_parity_faults import (
     with_journal_apart,
     written,
 )
-from tests.sim.test_recover import lose, recover, writes_go_on
+from tests.sim.fixtures.recovery import lose, recover, writes_go_on
+from tests.sim.fixtures.volumes import writing
+from tests.sim.parity import create_parity, fill, hosts_of
 from tests.tiers import long_except
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests

@@ -1,89 +1,35 @@
 """Tests a head with a parity volume through power cuts, lost hosts and fencing."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from itertools import permutations
 
 import msgspec
 import pytest
 
-from tests.sim.cluster import LEG_TIMEOUT_S, POLICY, Shape, SimCluster
-from tests.sim.parity import create_parity, fill, hosts_of, parity_arrays
-from tests.sim.shapes import ROTATING, simulate
+from tests.sim.cluster import LEG_TIMEOUT_S, SimCluster
+from tests.sim.fixtures.parity_arrays import (
+    _HOSTS,
+    Writers,
+    array_of,
+    by_role,
+    fail_over,
+    locate,
+    refuse_data,
+    reported,
+    run,
+    scrub,
+    verify,
+    without,
+)
+from tests.sim.parity import fill, hosts_of, parity_arrays
 from tests.tiers import long_except
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Layout, Role
-from vastskyd.model.ids import ExtentId
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.state.reported_state import VolumeCondition
-from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
-from vastskyd.simulator.kernel.array import DATA_GRAIN
-from vastskyd.simulator.kernel.disks import FakeMedia
-from vastskyd.simulator.kernel.parity import ParityArray
 
-GRAINS = 16
 PARITY_TIMEOUT_S = 6 * LEG_TIMEOUT_S
-# A rebuild lasts some seconds.
-SLOW = msgspec.structs.replace(POLICY, sync_rate_min_kib_s=1024, sync_rate_max_kib_s=1024)
-_HOSTS = {Layout.RAID5: 3, Layout.RAID6: 5}
-
-Body = Callable[[SimCluster], Awaitable[None]]
-
-
-def run(
-    body: Body,
-    seed: int = 0,
-    layout: Layout = Layout.RAID5,
-    hosts: int = 0,
-    faults: ScriptedFaults | None = None,
-) -> None:
-    """Runs `body` with the volume v, of which every second grain is written. Its head has a leg and
-    a copy of the journal, unless `body` moves it. The manager's host has neither."""
-    shape: Shape = {"m1": ((Role.MANAGER, Role.HEAD), 0)}
-    for number in range(1, (hosts or _HOSTS[layout]) + 1):
-        shape[f"n{number}"] = ((Role.STORAGE, Role.HEAD), 1)
-
-    async def prepared(cluster: SimCluster) -> None:
-        await create_parity(cluster, layout=layout, legs=_HOSTS[layout])
-        await cluster.attach("v", by_role(cluster)[0])
-        await fill(cluster, step=2)
-        await body(cluster)
-
-    simulate(prepared, lambda: SimCluster(seed, shape, faults, policy=SLOW, hardware=ROTATING))
-
-
-def by_role(cluster: SimCluster) -> list[str]:
-    """Returns the hosts of the legs, first those that also have a copy of the journal."""
-    volume = cluster.state_of("v")
-    journal = hosts_of(cluster, volume.journals[0])
-    return sorted(hosts_of(cluster, volume.segments[0]), key=lambda host: host not in journal)
-
-
-class Writers:
-    """Writes the even grains concurrently, so that the odd ones must stay zero."""
-
-    def __init__(self, cluster: SimCluster) -> None:
-        self._cluster, self._head = cluster, cluster.attached_on("v")
-        self.errors = 0
-        self._stopping = False
-        self._tasks = [cluster.spawn(self._write(grain)) for grain in range(0, GRAINS, 2)]
-
-    async def _write(self, grain: int) -> None:
-        while not self._stopping:
-            if not await self._cluster.checker.write(self._head, "v", grain):
-                self.errors += 1
-                return
-            await asyncio.sleep(0.5)
-
-    async def stop(self) -> None:
-        self._stopping = True
-        await asyncio.wait(self._tasks)
-
-    async def progress(self, within_s: float = 60) -> None:
-        checker = self._cluster.checker
-        goal = checker.acknowledged + 2 * len(self._tasks)
-        await self._cluster.until("writes continue", within_s, lambda: checker.acknowledged >= goal)
 
 
 async def cut_in_a_write(cluster: SimCluster, head: str) -> None:
@@ -95,55 +41,6 @@ async def cut_in_a_write(cluster: SimCluster, head: str) -> None:
     cluster.world.power_cut(head)
     media.slow_s = 0
     await writers.stop()
-
-
-def array_of(cluster: SimCluster, head: str) -> ParityArray:
-    (array,) = parity_arrays(cluster, head)
-    return array
-
-
-def locate(cluster: SimCluster, leg: ExtentId) -> tuple[FakeMedia, int]:
-    """Returns the leg's disk, and the grain of its first row."""
-    extent = cluster.state().extents[leg]
-    media = cluster.world.hosts[cluster.state().disks[extent.disk].node].media[0]
-    return media, extent.offset_bytes // GRAIN_BYTES + DATA_GRAIN
-
-
-def refuse_data(cluster: SimCluster, host: str) -> FakeMedia:
-    """Makes the host's disk refuse writes to the rows of its leg."""
-    segment = cluster.state_of("v").segments[0]
-    media, first = locate(cluster, segment.legs[hosts_of(cluster, segment).index(host)].extent)
-    media.unwritable |= dict.fromkeys(range(first, first + 6))
-    return media
-
-
-async def verify(cluster: SimCluster) -> None:
-    """Waits for full redundancy, and checks the data and the parity."""
-    await cluster.until("redundant", 300, cluster.redundant)
-    await cluster.checker.read_all(cluster.attached_on("v"), "v")
-    assert not await scrub(cluster)
-
-
-async def scrub(cluster: SimCluster, *, rewrite_parity: bool = False) -> int:
-    """Returns how many bytes have wrong parity afterwards."""
-    job = await cluster.do(requests.ScrubVolume(volume="v", rewrite_parity=rewrite_parity), 300)
-    assert job.done_bytes == job.total_bytes > 0, job
-    return sum(segment.undecided_bytes for segment in cluster.state_of("v").segments)
-
-
-async def without(cluster: SimCluster, *hosts: str) -> None:
-    """Cuts the hosts' power, and waits until their legs have left the in-sync set."""
-    left = len(cluster.state_of("v").segments[0].in_sync()) - len(hosts)
-    for host in hosts:
-        cluster.world.power_cut(host)
-    await cluster.until(
-        "dropped", 60, lambda: len(cluster.state_of("v").segments[0].in_sync()) == left
-    )
-
-
-async def fail_over(cluster: SimCluster, head: str = "m1") -> None:
-    await cluster.do(requests.FailoverVolume(volume="v", head=head))
-    await cluster.checker.read_all(head, "v")
 
 
 @pytest.mark.parametrize("layout", long_except(_HOSTS))
@@ -346,12 +243,6 @@ def test_a_stale_leg_makes_the_new_head_wait_for_another(seed: int) -> None:
         await verify(cluster)
 
     run(body, seed)
-
-
-async def reported(cluster: SimCluster, head: str) -> tuple[str, str]:
-    """Returns the volume's state and message, as its head shows them."""
-    (local,) = cluster.members[head].local_volumes()
-    return local.state, local.message
 
 
 @pytest.mark.parametrize("after_s", long_except((0, 10, 17, 18, 19, 21, 25)))

@@ -5,10 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.invariants import Invariants
-from tests.sim.parity import hosts_of
-from tests.sim.parity_invariants import IDLE_LOOK_EVERY_S, SUSPENDED_MAX_S
-from tests.sim.test_parity_head import (
+from tests.sim.fixtures.parity_arrays import (
     GRAINS,
     array_of,
     by_role,
@@ -18,6 +15,9 @@ from tests.sim.test_parity_head import (
     verify,
     without,
 )
+from tests.sim.invariants import Invariants
+from tests.sim.parity import hosts_of
+from tests.sim.parity_invariants import IDLE_LOOK_EVERY_S, SUSPENDED_MAX_S
 from vastskyd.model.units import MIB
 
 pytestmark = pytest.mark.long

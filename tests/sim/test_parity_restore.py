@@ -5,8 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.parity import fill, hosts_of
-from tests.sim.test_parity_head import (
+from tests.sim.fixtures.parity_arrays import (
     Writers,
     array_of,
     by_role,
@@ -16,6 +15,7 @@ from tests.sim.test_parity_head import (
     run,
     without,
 )
+from tests.sim.parity import fill, hosts_of
 from vastskyd.model.api import requests
 from vastskyd.simulator.kernel.array import DATA_GRAIN, SUPER_GRAIN
 

@@ -7,7 +7,7 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.parity import create_parity, hosts_of, parity_cluster
 from tests.sim.shapes import converged, simulate
-from tests.xmlrpc.test_methods import Client
+from tests.xmlrpc.client_fixtures import Client
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout, Role

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.sim.test_cluster import simulate
-from tests.sim.test_snapshots import HEAD
-from tests.sim.test_unzeroed_pools import OLD, used
+from tests.sim.fixtures.pools import OLD, used
+from tests.sim.fixtures.snapshots import HEAD
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.units import MIB

@@ -5,12 +5,11 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.pools import TWO_STORES, attach_idle, spacious, stall
+from tests.sim.fixtures.snapshots import HEAD, delay_next_step, fail_steps, make, message_of
+from tests.sim.fixtures.volumes import simulate
 from tests.sim.shapes import converged
 from tests.sim.shapes import simulate as simulate_shape
-from tests.sim.test_cluster import simulate
-from tests.sim.test_pending_snapshots import delay_next_step, fail_steps, message_of
-from tests.sim.test_pool_growth import TWO_STORES, attach_idle, spacious, stall
-from tests.sim.test_snapshots import HEAD, make
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.errors import DeviceError, NoSpaceError, UnreachableError

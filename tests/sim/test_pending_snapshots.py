@@ -5,22 +5,22 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import at_the_end, simulate
-from tests.sim.test_pool_growth import (
-    TWO_STORES,
-    attach_idle,
-    attach_thin,
-    problems,
-    spacious,
-    stall,
+from tests.sim.fixtures.pools import TWO_STORES, attach_idle, attach_thin, problems, spacious, stall
+from tests.sim.fixtures.snapshots import (
+    HEAD,
+    busy,
+    delay_next_step,
+    fail_steps,
+    make,
+    message_of,
+    take,
 )
-from tests.sim.test_snapshots import HEAD, busy, make, take
+from tests.sim.fixtures.volumes import at_the_end, simulate
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.loop import EPOCH_S
 
 
@@ -36,21 +36,6 @@ def wall_s() -> float:
 async def only_snapshot(cluster: SimCluster) -> views.SnapshotView:
     (snapshot,) = (await cluster.volume("v")).snapshots
     return snapshot
-
-
-async def message_of(cluster: SimCluster, job: Job) -> str:
-    shown: views.JobList = await cluster.ask(requests.ShowJob(job=job.id))
-    return shown.jobs[0].message
-
-
-def delay_next_step(cluster: SimCluster, delay_s: float) -> None:
-    slow = Fault(FaultKind.DELAY, delay_s=delay_s)
-    cluster.world.plan = ScriptedFaults({(HEAD, "pools.take_step", 1): slow})
-
-
-def fail_steps(cluster: SimCluster, times: int) -> None:
-    calls = ((HEAD, "pools.take_step", number) for number in range(1, times))
-    cluster.world.plan = ScriptedFaults(dict.fromkeys(calls, Fault(FaultKind.FAIL)))
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import asyncio
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests, views
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import FakeMedia

@@ -8,9 +8,8 @@ import pytest
 
 from tests.sim import shapes
 from tests.sim.cluster import SimCluster
-from tests.sim.test_clones import copied
-from tests.sim.test_snapshots import make
-from tests.sim.test_unzeroed_pools import run_older
+from tests.sim.fixtures.pools import run_older
+from tests.sim.fixtures.snapshots import copied, make
 from tests.tiers import long_except
 from vastskyd.manager.state.pools import allocated
 from vastskyd.model.api import requests

@@ -5,11 +5,20 @@ import asyncio
 import msgspec
 import pytest
 
-from tests.sim.cluster import APART, POLICY, REBUILD_DELAY_S, Shape, SimCluster
+from tests.sim.cluster import APART, POLICY, REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.pools import (
+    TWO_STORES,
+    attach_idle,
+    attach_thin,
+    overwrite,
+    problems,
+    spacious,
+    stall,
+)
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.snapshots import GRAINS, HEAD, busy, make, take
+from tests.sim.fixtures.volumes import at_the_end, simulate
 from tests.sim.shapes import converged
-from tests.sim.test_cluster import at_the_end, simulate
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_snapshots import GRAINS, HEAD, busy, make, take
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
@@ -17,49 +26,6 @@ from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import NoSpaceError, UnreachableError
 from vastskyd.model.units import GIB, MIB, TIB
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
-
-TWO_STORES: Shape = {name: host for name, host in APART.items() if name != "s3"}
-
-
-def spacious(shape: Shape = APART, layout: Layout = Layout.RAID1) -> SimCluster:
-    cluster = SimCluster(61, shape, disk_bytes=512 * MIB)
-    cluster.layout = layout
-    return cluster
-
-
-async def attach_idle(cluster: SimCluster, copies: int = 2, size_bytes: int = 40 * MIB) -> None:
-    await cluster.create(size_bytes=size_bytes, copies=copies)
-    await cluster.attach(head=HEAD)
-
-
-async def attach_thin(cluster: SimCluster, copies: int, size_bytes: int = 200 * MIB) -> None:
-    await cluster.do(
-        requests.CreateVolume(name="v", size_bytes=size_bytes, copies=copies, thin=True)
-    )
-    await cluster.attach(head=HEAD)
-
-
-async def overwrite(cluster: SimCluster, grains: int = GRAINS) -> None:
-    async with asyncio.timeout(REBUILD_DELAY_S - 5):
-        writes = (cluster.checker.write(HEAD, "v", number) for number in range(grains))
-        assert all(await asyncio.gather(*writes))
-
-
-async def stall(cluster: SimCluster, grains: int = GRAINS) -> str:
-    """Starts writes that do not fit, and returns what the volume's status says about them."""
-    for number in range(grains):
-        cluster.spawn(cluster.checker.write(HEAD, "v", number))
-
-    async def is_stalled() -> bool:
-        view = await cluster.volume("v")
-        return view.health == "stalled" and "cannot grow" in view.message
-
-    await cluster.until("writes wait", 60, is_stalled)
-    return (await cluster.volume("v")).message
-
-
-async def problems(cluster: SimCluster) -> str:
-    return "\n".join((await cluster.status()).problems)
 
 
 async def maintain(cluster: SimCluster, node: str = "s1") -> None:

@@ -6,7 +6,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, REBUILD_DELAY_S, SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import ClusterStatus, Problem, SubjectType
 from vastskyd.model.cluster.records import Severity

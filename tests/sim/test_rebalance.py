@@ -2,86 +2,36 @@
 
 import asyncio
 from functools import partial
-from typing import Any
 
 import msgspec
 import pytest
 
 from tests.sim.cluster import APART, POLICY, SimCluster, data_grain
+from tests.sim.fixtures.rebalancing import (
+    KINDS,
+    REBALANCE,
+    SLOW,
+    copying,
+    hosts,
+    second_run_moves_nothing,
+    settled,
+    used_volume,
+)
+from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.full_pass import compared
 from tests.sim.moves import add_disk, all_extents, legs_by_disk, plan, redundancy_kept
-from tests.sim.parity import fill, hosts_of
+from tests.sim.parity import hosts_of
 from tests.sim.shapes import INSTANT, converged, simulate
-from tests.sim.test_recover import lose, recover
 from tests.tiers import long_except
-from vastskyd.manager.state.marks import has_marks
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
-from vastskyd.model.cluster.records import CacheMode, Layout, Leg, LegState, Role, Segment
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import CancelledError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB, TIB
 from vastskyd.node.agent import NodeAgent
 
-# A segment takes four seconds to copy.
-SLOW = msgspec.structs.replace(POLICY, sync_rate_min_kib_s=4096, sync_rate_max_kib_s=4096)
 VERY_SLOW = msgspec.structs.replace(POLICY, sync_rate_min_kib_s=1024, sync_rate_max_kib_s=1024)
-REBALANCE = requests.Rebalance()
-KINDS: dict[str, dict[str, Any]] = {
-    "raid1": {},
-    "mirror": {"layout": Layout.MIRROR},
-    "raid5": {"layout": Layout.RAID5, "legs": 3},
-    "thin": {"thin": True},
-    "write-back": {"cache": CacheMode.WRITE_BACK},
-}
-
-
-def hosts(count: int = 3, seed: int = 1, **options: Any) -> SimCluster:
-    options = {"disks": 1, "disk_bytes": 256 * MIB, "policy": SLOW} | options
-    return converged(seed, count, **options)
-
-
-async def used_volume(cluster: SimCluster, kind: str = "raid1", head: str = "n1") -> None:
-    await cluster.do(requests.CreateVolume(name="v", size_bytes=64 * MIB, **KINDS[kind]))
-    await cluster.attach(head=head)
-    cluster.write_back = kind == "write-back"
-    await fill(cluster)
-    await settled(cluster)
-
-
-async def settled(cluster: SimCluster) -> None:
-    async def is_settled() -> bool:
-        state = cluster.state()
-        is_busy = any(job.state is JobState.RUNNING for job in state.jobs.values())
-        is_busy |= any(v.growing or has_marks(v) for v in state.volumes.values())
-        return not (is_busy or state.indexes.in_work) and (await cluster.status()).health == "ok"
-
-    await cluster.until("the cluster is settled", 600, is_settled)
-
-
-async def second_run_moves_nothing(cluster: SimCluster) -> None:
-    await settled(cluster)
-    before = all_extents(cluster)
-    assert (await plan(cluster)).legs == 0
-    assert not [note for note in (await cluster.status()).notes if "rebalance" in note]
-    assert (await cluster.do(REBALANCE)).message.startswith("no legs need to move")
-    assert all_extents(cluster) == before
-
-
-async def copying(cluster: SimCluster) -> tuple[Segment, Leg]:
-    """Waits until a marked leg is being copied, and returns it with its segment."""
-
-    def find() -> tuple[Segment, Leg] | None:
-        for _, segment, leg in cluster.state().legs():
-            if leg.moving_to and any(e.state is LegState.REBUILDING for e in segment.all_legs()):
-                return segment, leg
-        return None
-
-    await cluster.until("a leg is being copied", 120, find)
-    await asyncio.sleep(1)
-    found = find()
-    assert found is not None
-    return found
 
 
 async def ends_well(cluster: SimCluster, job: Job) -> Job:

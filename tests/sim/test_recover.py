@@ -5,65 +5,15 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, Shape, SimCluster
-from tests.sim.test_cluster import at_the_end, attached, health, simulate, writing
+from tests.sim.fixtures.recovery import heard, lose, recover, says_so, writes_go_on
+from tests.sim.fixtures.volumes import at_the_end, attached, health, simulate, writing
 from tests.tiers import long_except
 from vastskyd.manager.state.cluster_state import ClusterState
-from vastskyd.model.api import requests, views
+from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import AttachmentState, Encryption, LegState, Transport
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
-
-
-async def lose(cluster: SimCluster, *, damaged: bool = False) -> ClusterState:
-    """What the records were."""
-    before = cluster.state()
-    store = cluster.world.stores[cluster.manager]
-    cluster.world.kill_daemon(cluster.manager)
-    if damaged:
-        store.damage = "file is not a database"
-    else:
-        store.lose()
-    await cluster.until("the manager says so", 20, lambda: says_so(cluster))
-    return before
-
-
-async def says_so(cluster: SimCluster) -> bool:
-    status = await cluster.status()
-    said = "".join(status.problems[:1])
-    return "cluster recover" in said and status.health == "critical"
-
-
-async def view(cluster: SimCluster) -> views.RecoveryView:
-    answer: views.RecoveryView = await cluster.ask(requests.ShowRecovery())
-    return answer
-
-
-async def heard(cluster: SimCluster, *, without: tuple[str, ...] = ()) -> views.RecoveryView:
-    """Once all hosts but some have spoken."""
-    names = set(cluster.world.hosts) - set(without)
-
-    async def all_spoke() -> bool:
-        return set((await view(cluster)).nodes) == names
-
-    await cluster.until("the hosts have spoken", 30, all_spoke)
-    return await view(cluster)
-
-
-async def recover(cluster: SimCluster, *, without: tuple[str, ...] = ()) -> views.RecoveryView:
-    found = await heard(cluster, without=without)
-    if found.listens_s:
-        assert any("may still connect" in line for line in found.missing)
-        await asyncio.sleep(found.listens_s)
-    answer: views.RecoveryView = await cluster.ask(
-        requests.FinishRecovery(without_missing=bool(without))
-    )
-    return answer
-
-
-async def writes_go_on(cluster: SimCluster, within_s: float = 20) -> None:
-    before = cluster.checker.acknowledged
-    await cluster.until("writes go on", within_s, lambda: cluster.checker.acknowledged > before + 5)
 
 
 def legs(state: ClusterState) -> dict[str, dict[str, str]]:

@@ -4,8 +4,8 @@ committed."""
 import asyncio
 
 from tests.sim.cluster import Shape, SimCluster
+from tests.sim.fixtures.volumes import attached, health, simulate
 from tests.sim.refusing import refuse_writes
-from tests.sim.test_cluster import attached, health, simulate
 from vastskyd.model.cluster.records import LegState, Role
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.array import FakeArray

@@ -7,9 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, SimCluster
-from tests.sim.test_cluster import at_the_end, attached, legs_on, simulate
-from tests.sim.test_failing_disks import is_empty, spread, state_of
-from tests.sim.test_matrix import _is_ok, _says, media_of
+from tests.sim.fixtures.disks import is_empty, is_ok, media_of, says, spread_with_policy, state_of
+from tests.sim.fixtures.volumes import at_the_end, attached, legs_on, simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import DiskState
 from vastskyd.model.errors import ConflictError
@@ -33,17 +32,17 @@ def test_data_leaves_a_disk_that_is_reported_and_smart_does_not_overrule_that() 
         assert await legs_on(cluster, "s1")
         await cluster.ask(requests.FailDisk(disk=DISK, reason="it\nclicks"))
         said = f"disk {DISK} is failing: it was reported (it clicks)"
-        await cluster.until("it is said", 5, lambda: _says(cluster, said))
+        await cluster.until("it is said", 5, lambda: says(cluster, said))
         await cluster.until("its legs are elsewhere", 120, lambda: is_empty(cluster, "s1"))
         await asyncio.sleep(60)  # SMART data is read again meanwhile
         assert await state_of(cluster, "s1-0") is DiskState.FAILING
         await cluster.until("all is whole", 60, cluster.redundant)
         await cluster.ask(requests.FailDisk(disk=DISK, undo=True))
         assert await state_of(cluster, "s1-0") is DiskState.ONLINE
-        await cluster.until("nothing is left to say", 30, lambda: _is_ok(cluster))
+        await cluster.until("nothing is left to say", 30, lambda: is_ok(cluster))
         await at_the_end(cluster, HEAD)
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 def test_reported_disk_is_still_failing_after_it_returns() -> None:
@@ -62,7 +61,7 @@ def test_reported_disk_is_still_failing_after_it_returns() -> None:
         host.insert(media)
         await cluster.until("it is failing", 20, partial(is_in, DiskState.FAILING))
 
-    simulate(body, spread)
+    simulate(body, spread_with_policy)
 
 
 def test_nobody_waits_for_a_host_that_is_reported_as_lost() -> None:
@@ -78,7 +77,7 @@ def test_nobody_waits_for_a_host_that_is_reported_as_lost() -> None:
         await cluster.until("its copies are rebuilt", 60, cluster.redundant)
         assert not await legs_on(cluster, "s1")
         cluster.power_on("s1")
-        await cluster.until("all is well", 60, lambda: _is_ok(cluster))
+        await cluster.until("all is well", 60, lambda: is_ok(cluster))
         assert not cluster.state().nodes[NodeId("s1")].lost
         await at_the_end(cluster, HEAD)
 

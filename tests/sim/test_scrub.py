@@ -5,16 +5,15 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from tests.sim.cluster import POLICY, TUNING, SimCluster, data_grain
+from tests.sim.cluster import POLICY, TUNING, SimCluster
+from tests.sim.fixtures.legs import all_equal, data, flip, leg_of, scrub
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.errors import BusyError, ConflictError
-from vastskyd.model.ids import ExtentId
 from vastskyd.model.units import MIB
 from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.array import FakeArray
-from vastskyd.simulator.kernel.disks import FakeMedia
 
 LIMIT_S = 4000.0
 VOLUME_GRAINS = 40
@@ -31,48 +30,6 @@ async def attached(
         assert await cluster.checker.write(head, "v", grain)
     await asyncio.sleep(15)  # the bitmaps are clean
     return cluster
-
-
-def leg_of(cluster: SimCluster, segment: int, number: int) -> tuple[ExtentId, FakeMedia, int]:
-    """The leg, the medium that has it, and the first grain of its data there."""
-    state = cluster.state()
-    leg = cluster.state_of("v").segments[segment].legs[number]
-    extent = state.extents[leg.extent]
-    disk = state.disks[extent.disk]
-    media = next(
-        m for h in cluster.world.hosts.values() for m in h.media if m.serial == disk.serial
-    )
-    return leg.extent, media, data_grain(extent)
-
-
-def flip(cluster: SimCluster, segment: int, number: int, *at_bytes: int) -> None:
-    """A bit of each of these bytes of a leg's data, behind everybody's back."""
-    _, media, first = leg_of(cluster, segment, number)
-    for at in at_bytes:
-        grain = first + at // MIB
-        was = media.data.get(grain, 0)
-        media.data[grain] = cluster.world.contents.flipped(at % MIB, was)
-
-
-def data(cluster: SimCluster) -> list[list[dict[int, int]]]:
-    """By segment and leg: the numbers of its grains."""
-    found = []
-    for segment in cluster.state_of("v").segments:
-        legs = []
-        for number in range(len(segment.legs)):
-            _, media, first = leg_of(cluster, segment.index, number)
-            grains = segment.length_bytes // MIB
-            legs.append({g: media.data.get(first + g, 0) for g in range(grains)})
-        found.append(legs)
-    return found
-
-
-def all_equal(cluster: SimCluster) -> bool:
-    return all(leg == legs[0] for legs in data(cluster) for leg in legs)
-
-
-async def scrub(cluster: SimCluster) -> Job:
-    return await cluster.do(requests.ScrubVolume(volume="v"), 600)
 
 
 def arrays(cluster: SimCluster, host: str = "h1") -> list[FakeArray]:

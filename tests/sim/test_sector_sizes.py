@@ -3,27 +3,14 @@
 import asyncio
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import at_the_end, attached, legs_on, simulate
-from tests.sim.test_matrix import SPREAD, _says, media_of
+from tests.sim.fixtures.disks import SPREAD, are_on, media_of, says, with_4kn_disks
+from tests.sim.fixtures.volumes import at_the_end, attached, legs_on, simulate
 from vastskyd.model.api import requests, views
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import FakeMedia
 
 HEAD = "h1"
-
-
-def with_4kn_disks(*hosts: str) -> SimCluster:
-    cluster = SimCluster(71, SPREAD)
-    for host in hosts:
-        media_of(cluster, host).sector_bytes = 4096
-    return cluster
-
-
-async def are_on(cluster: SimCluster, *hosts: str) -> bool:
-    """Whether the volume has a leg on each of these hosts, and no other."""
-    view = await cluster.volume("v")
-    return {leg.node for segment in view.segments for leg in segment.legs} == set(hosts)
 
 
 def test_a_lost_leg_is_not_rebuilt_on_a_disk_with_other_sectors() -> None:
@@ -33,7 +20,7 @@ def test_a_lost_leg_is_not_rebuilt_on_a_disk_with_other_sectors() -> None:
         assert await are_on(cluster, "s1", "s2")
         cluster.world.power_cut("s1")
         said = "no other storage host with sectors of 512 bytes is available for a rebuild"
-        await cluster.until("the reason is told", 200, lambda: _says(cluster, said))
+        await cluster.until("the reason is told", 200, lambda: says(cluster, said))
         await asyncio.sleep(60)
         assert not await legs_on(cluster, "s3")
         assert not await legs_on(cluster, "s4")
@@ -62,7 +49,7 @@ def test_on_4kn_disks_a_volume_is_made_and_rebuilt_among_these() -> None:
         assert "all disks of a volume have the same sector size" in explained.reason
         job = await cluster.start_job(requests.RetireDisk(disk="s3:/dev/disk/by-id/s3-0"))
         said = "no other storage host with sectors of 4096 bytes is available for the legs of v"
-        await cluster.until("the reason is told", 30, lambda: _says(cluster, said))
+        await cluster.until("the reason is told", 30, lambda: says(cluster, said))
         await cluster.ask(requests.CancelJob(job=job.id))
         cluster.power_on("s2")
         await at_the_end(cluster, HEAD)
@@ -78,7 +65,7 @@ def test_mixed_sector_sizes_are_reported_and_get_no_worse() -> None:
         assert await legs_on(cluster, "s1")
         media_of(cluster, "s1").sector_bytes = 4096
         said = "volume v has legs on disks with sectors of 4096 and of 512 bytes"
-        await cluster.until("it is told", 60, lambda: _says(cluster, said))
+        await cluster.until("it is told", 60, lambda: says(cluster, said))
         assert (await cluster.volume("v")).sector_bytes == 512
         cluster.world.power_cut("s1")
 
@@ -86,7 +73,7 @@ def test_mixed_sector_sizes_are_reported_and_get_no_worse() -> None:
             return not await legs_on(cluster, "s1")
 
         await cluster.until("it is rebuilt elsewhere", 300, has_left)
-        assert not await _says(cluster, said)
+        assert not await says(cluster, said)
         assert (await cluster.volume("v")).sector_bytes == 512
         cluster.power_on("s1")
         await at_the_end(cluster, HEAD)

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_served_volumes import ADDRESS, IQN, serve
+from tests.sim.fixtures.services import ADDRESS, IQN, serve
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, InvalidError
 

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, TUNING, SimCluster
+from tests.sim.fixtures.services import IQN
 from tests.sim.served import (
     ADDRESS,
     OTHER_UNIT,
@@ -22,7 +23,6 @@ from tests.sim.served import (
     until_state,
 )
 from tests.sim.shapes import INSTANT, LARGE_TUNING, simulate
-from tests.sim.test_served_volumes import IQN
 from vastskyd.head.volume_services import POLL_S
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests

@@ -5,29 +5,20 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import at_the_end, simulate, writing
-from tests.sim.test_unclean_recovery import HOSTS
-from vastskyd.model.api import requests, views
+from tests.sim.fixtures.recovery import HOSTS
+from tests.sim.fixtures.services import ADDRESS, IQN, serve
+from tests.sim.fixtures.volumes import at_the_end, simulate, writing
+from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import Bio, Op
-
-IQN = "iqn.1991-05.com.microsoft:win1"
-ADDRESS = "192.0.2.10/24"
 
 
 def served_on(cluster: SimCluster, head: str) -> tuple[str, ...]:
     """Returns to whom the head serves volumes."""
     served = cluster.world.hosts[head].kernel.served.values()
     return tuple(name for each in served for name in each.serving.initiators)
-
-
-async def serve(cluster: SimCluster, **how: object) -> views.ServedAt:
-    answer: views.ServedAt = await cluster.ask(
-        requests.ServeVolume(volume="v", **{"initiators": (IQN,), **how})
-    )
-    return answer
 
 
 def test_a_served_volume_moves_to_another_head() -> None:

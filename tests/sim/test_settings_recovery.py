@@ -6,29 +6,15 @@ import pytest
 
 from tests.sim import shapes
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.recovery import RECORDED_S, lose, reboot_all, recover, says_so, settings
+from tests.sim.fixtures.services import IQN
+from tests.sim.fixtures.volumes import simulate
 from tests.sim.shares import ADDRESS, add_user, new_share, served
-from tests.sim.test_cluster import simulate
-from tests.sim.test_recover import lose, recover, says_so
-from tests.sim.test_served_volumes import IQN
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.volume_settings import settings_of
 from vastskyd.model.nt_hash import nt_hash
 from vastskyd.model.ondisk import disk_metadata_codec
 from vastskyd.model.units import MIB, TIB
-
-RECORDED_S = 3.0
-
-
-def settings(cluster: SimCluster) -> dict[str, object]:
-    return {volume.name: settings_of(volume) for volume in cluster.state().volumes.values()}
-
-
-async def reboot_all(cluster: SimCluster) -> None:
-    for host in cluster.world.hosts:
-        cluster.world.power_cut(host)
-    for host in cluster.world.hosts:
-        cluster.power_on(host)
 
 
 def test_services_continue_through_a_rebuild() -> None:

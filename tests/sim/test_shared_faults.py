@@ -7,6 +7,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from tests.sim.fixtures.caches import check_writers_are_killed_first
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.services import KINDS, ended
 from tests.sim.sharing import (
     GRAINS,
     SLOW_COPIES,
@@ -19,9 +22,6 @@ from tests.sim.sharing import (
     move,
     run,
 )
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_shared_volumes import KINDS, ended
-from tests.sim.test_write_back import check_writers_are_killed_first
 from tests.tiers import Select, long_except, sweep
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.model.api import requests

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY
+from tests.sim.fixtures.services import IQN, KINDS, ended
 from tests.sim.shapes import INSTANT, LARGE_TUNING
 from tests.sim.shares import new_share
 from tests.sim.sharing import (
@@ -20,34 +21,16 @@ from tests.sim.sharing import (
     move,
     run,
 )
-from tests.sim.test_served_volumes import IQN
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.api.statistics import ShowStatistics
-from vastskyd.model.cluster.jobs import Job, JobState
-from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Transport
+from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.records import CacheMode, Encryption
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.record import Record
 from vastskyd.model.units import MIB, TIB
 from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.cluster import Shape
-
-KINDS = {
-    "raid1": {},
-    "thin": {"thin": True},
-    "mirror": {"layout": Layout.MIRROR},
-    "linear": {"layout": Layout.LINEAR, "copies": 1},
-    "raid5": {"layout": Layout.RAID5, "legs": 3},
-    "nvme": {"transport": Transport.NVME},
-    "iscsi": {"transport": Transport.ISCSI},
-}
-
-
-async def ended(rig: Rig, request: Record) -> Job:
-    job = rig.cluster.spawn(rig.cluster.job(await rig.cluster.start_job(request)))
-    await rig.cluster.until("the job ends", 200, job.done)
-    return job.result()
 
 
 @pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "thin", "raid5"))

@@ -6,8 +6,9 @@ import logging
 import msgspec
 import pytest
 
-from tests.sim import backups, full_pass, shapes, test_cluster
+from tests.sim import backups, full_pass, shapes
 from tests.sim.cluster import TOGETHER, SimCluster
+from tests.sim.fixtures import volumes
 from tests.sim.shares import ADDRESS, LAN, add_user, new_share, served, share_view
 from tests.tiers import long_except
 from vastskyd.manager.commands import dispatch
@@ -32,7 +33,7 @@ from vastskyd.model.units import GIB, TIB
 
 def simulate(body, build) -> None:
     with full_pass.compared():
-        test_cluster.simulate(body, build)
+        volumes.simulate(body, build)
 
 
 async def uninstall(cluster: SimCluster, head: str, **packages: str) -> None:
@@ -458,4 +459,4 @@ def test_settings_that_a_disk_cannot_store_are_a_problem(monkeypatch: pytest.Mon
         assert not await problems(cluster)
 
     monkeypatch.setattr(disk_metadata_codec, "BODY_MAX_BYTES", 2500)
-    test_cluster.simulate(body, lambda: SimCluster(1))
+    volumes.simulate(body, lambda: SimCluster(1))

@@ -8,12 +8,11 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import ALONE, POLICY, REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.caches import GRAINS, Program, with_caches
+from tests.sim.fixtures.disks import Redundancy, is_of_one_size, media_of, says
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.volumes import SMALL, Recorder, simulate
 from tests.sim.survey import Watch
-from tests.sim.test_cluster import SMALL, Recorder, simulate
-from tests.sim.test_failing_disks import Redundancy, is_of_one_size
-from tests.sim.test_matrix import _says, media_of
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_write_cache import GRAINS, Program, with_caches
 from tests.tiers import Select, long_except, sweep
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import FailureDomain, LegState, Role
@@ -98,7 +97,7 @@ def test_one_host_holds_two_copies_only_if_allowed() -> None:
         await cluster.create()
         assert "copies-apart-set" in await cluster.events()
         await cluster.ask(requests.SetCopiesApart(copies_apart=FailureDomain.HOST))
-        assert await _says(cluster, "volume v, segment 0: 2 of its 2 legs are on n1")
+        assert await says(cluster, "volume v, segment 0: 2 of its 2 legs are on n1")
 
     simulate(body, lambda: SimCluster(71, ALONE))
 
@@ -145,7 +144,7 @@ def test_missing_spare_is_reported() -> None:
         await attached(cluster, copies=3)
         await _dies(cluster)
         said = "no other drive is available for a rebuild"
-        await cluster.until("it is said", 60, lambda: _says(cluster, said))
+        await cluster.until("it is said", 60, lambda: says(cluster, said))
         cluster.world.hosts[ME].insert(FakeMedia("n1-new", DISK_BYTES))
         await asyncio.sleep(10)
         await cluster.do(requests.EnrolDisk(node=NodeId(ME), path="/dev/disk/by-id/n1-new"))
@@ -545,7 +544,7 @@ def test_reassigned_loop_device_is_not_written_to() -> None:
         with pytest.raises(NoSpaceError):
             await cluster.create(copies=4)
         said = f"disk {ME}:/dev/disk/by-id/loop0 is missing"
-        await cluster.until("it is said", 60, lambda: _says(cluster, said))
+        await cluster.until("it is said", 60, lambda: says(cluster, said))
         assert not other.is_member()
         assert not other.data
 

@@ -5,17 +5,16 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import LEG_TIMEOUT_S, Shape, SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_mirror import Mirrored
-from tests.sim.test_returning_legs import host_of, segment
-from tests.sim.test_unclean_recovery import PATIENT
+from tests.sim.fixtures.hosts import SlowStep
+from tests.sim.fixtures.legs import Mirrored, host_of, segment
+from tests.sim.fixtures.recovery import PATIENT
+from tests.sim.fixtures.volumes import simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind
 
 ALL_ROLES: Shape = {
     "n1": ((Role.MANAGER, Role.STORAGE, Role.HEAD), 1),
@@ -25,20 +24,6 @@ CHANGES = {
     "grow": requests.GrowVolume(volume="v", size_bytes=48 * MIB),
     "snapshot": requests.CreateSnapshot(volume="v", name="a"),
 }
-
-
-class SlowStep:
-    """Delays each `point` of a host by three leg timeouts."""
-
-    def __init__(self, host: str, point: str) -> None:
-        self.where = (host, point)
-        self.hits = 0
-
-    def at(self, host: str, point: str, now_s: float) -> Fault | None:
-        if (host, point) != self.where:
-            return None
-        self.hits += 1
-        return Fault(FaultKind.DELAY, 3 * LEG_TIMEOUT_S)
 
 
 async def no_rebuild(cluster: SimCluster) -> None:

@@ -7,9 +7,10 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.test_cluster import at_the_end, attached, simulate, writing
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_slow_hosts import SlowStep
+from tests.sim.fixtures.hosts import SlowStep
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.snapshots import GRAINS, HEAD, OTHER, busy, make, stop_writing, take
+from tests.sim.fixtures.volumes import at_the_end, attached, simulate, writing
 from tests.tiers import long_except
 from vastskyd.manager.commands import snapshots
 from vastskyd.model.api import requests
@@ -26,31 +27,9 @@ from vastskyd.model.errors import (
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 
-HEAD, OTHER = "h2", "h1"
-GRAINS = 40
-
-
-def take(name: str = "monday") -> requests.CreateSnapshot:
-    return requests.CreateSnapshot(volume="v", name=name)
-
-
-async def make(cluster: SimCluster, name: str = "monday") -> None:
-    assert (await cluster.checker.snapshots.make("v", name)).state is JobState.DONE
-
-
-async def stop_writing(cluster: SimCluster) -> None:
-    for task in cluster.checker.tasks:
-        task.cancel()
-    cluster.checker.tasks.clear()
-    await cluster.until("writes have ended", 20, lambda: not busy(cluster))
-
 
 def acknowledged(cluster: SimCluster) -> dict[int, int]:
     return {number: grain.acked for number, grain in cluster.checker.grains["v"].items()}
-
-
-def busy(cluster: SimCluster) -> bool:
-    return any(grain.busy for grain in cluster.checker.grains.get("v", {}).values())
 
 
 def made_of(layout: Layout) -> SimCluster:

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.manager.statistics import show_statistics
 from vastskyd.model.api import requests
 from vastskyd.model.api.statistics import ShowStatistics

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import LEG_TIMEOUT_S, POLICY, SimCluster
-from tests.sim.test_cluster import at_the_end, attached, simulate
+from tests.sim.fixtures.volumes import at_the_end, attached, simulate
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.simulator.kernel.disks import FAILING

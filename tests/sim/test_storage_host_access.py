@@ -8,11 +8,10 @@ from msgspec.structs import replace
 
 from tests.sim import full_pass, shapes, stores
 from tests.sim.cluster import KEY, SimCluster
+from tests.sim.fixtures.encrypted import KEY_ID, OTHER_KEY, Body, new_volume
+from tests.sim.fixtures.recovery import heard, lose, recover, settings
+from tests.sim.fixtures.services import IQN
 from tests.sim.shares import add_user, new_share
-from tests.sim.test_encryption import KEY_ID, OTHER_KEY, Body, new_volume
-from tests.sim.test_recover import heard, lose, recover
-from tests.sim.test_served_volumes import IQN
-from tests.sim.test_settings_recovery import settings
 from vastskyd.dbus.interfaces import INTERFACES
 from vastskyd.manager.state.access import seal, unseal
 from vastskyd.model.api import requests

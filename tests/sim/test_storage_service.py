@@ -1,120 +1,35 @@
 """The storage role over the fake ports, by documents of a manager that may be out of date."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 
 import msgspec
 import pytest
 
-from vastskyd.model.cluster.records import Encryption, Layout, Role
+from tests.sim.fixtures.storage_host import (
+    EXTENT,
+    HEAD,
+    LENGTH,
+    OTHER,
+    START_GRAIN,
+    VOLUME,
+    Store,
+    sim,
+    spec,
+)
 from vastskyd.model.device_names import LegName, export_name, extent_dm_name
 from vastskyd.model.errors import UnreachableError
-from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
-from vastskyd.model.ondisk.disk_metadata import ExtentRecord
-from vastskyd.model.ondisk.disk_metadata_slots import Current, choose
+from vastskyd.model.ids import ClusterId, ExtentId, NodeId
 from vastskyd.model.state.desired_state import (
-    DiskSpec,
-    ExportServerSpec,
     ExtentPresence,
     ExtentSpec,
-    RecoveryMetadata,
-    StorageDesiredState,
 )
 from vastskyd.model.state.reported_state import (
     DiskCondition,
     ExtentCondition,
-    ExtentStatus,
-    StorageReportedState,
 )
 from vastskyd.model.units import MIB
 from vastskyd.ports.transport import Export, ExportServer
-from vastskyd.simulator import loop
-from vastskyd.simulator.kernel.host import FakeHost
-from vastskyd.simulator.world import World
 from vastskyd.storage.service import StorageRole
-
-CLUSTER = ClusterId("c" * 16)
-DISK = DiskId("d" * 16)
-EXTENT = ExtentId("e" * 16)
-VOLUME = VolumeId("a" * 24)
-HEAD, OTHER = NodeId("head"), NodeId("other")
-PATH = "/dev/disk/by-id/store-0"
-START_GRAIN, LENGTH = 8, 8 * MIB
-RECOVERY = RecoveryMetadata(
-    volume_name="v", volume_size_bytes=4 * MIB, copies=2, layout=Layout.RAID1,
-    segment_length_bytes=4 * MIB, initialised=True, leg_state=None,
-)  # fmt: skip
-
-
-def spec(epoch: int = 1, head: NodeId | None = HEAD, key: str = "k") -> ExtentSpec:
-    return ExtentSpec(
-        id=EXTENT, disk=DISK, offset_bytes=START_GRAIN * MIB, length_bytes=LENGTH, volume=VOLUME,
-        segment=0, presence=ExtentPresence.PRESENT, wipe_first=True, recovery=RECOVERY, epoch=epoch,
-        head=head, export_key=key,
-    )  # fmt: skip
-
-
-class Store:
-    """A storage host with one disk, and its role."""
-
-    def __init__(self, world: World) -> None:
-        self.world = world
-        self.host: FakeHost = world.add_host("store", Role.STORAGE, disks=1)
-        self.media = self.host.media[0]
-        self.begin()
-
-    def begin(self) -> None:
-        """A daemon that knows nothing of the one before."""
-        self.ports = self.world.ports("store")
-        self.role = StorageRole(
-            CLUSTER, "sim", self.ports.kernel, self.ports.exports, self.ports.disks,
-            self.ports.smart, self.ports.clock, 0.0, lambda: None,
-        )  # fmt: skip
-
-    async def told(
-        self, *extents: ExtentSpec, enrol: bool = False, wipe: bool = False
-    ) -> StorageReportedState:
-        heads = sorted({each.head for each in extents if each.head is not None})
-        servers = tuple(
-            ExportServerSpec(
-                head=head, port=10900 + number, addresses=("10.0.0.9",), encryption=Encryption.NONE
-            )
-            for number, head in enumerate(heads)
-        )
-        disk = DiskSpec(id=DISK, path=PATH, serial="store-0", enrol=enrol, wipe=wipe)
-        desired = StorageDesiredState(disks=(disk,), extents=extents, servers=servers)
-        return (await self.role.converge(desired, 1))[0]
-
-    async def converged(self, *extents: ExtentSpec) -> ExtentStatus:
-        """What is said of the extent once nothing more happens."""
-        for _ in range(3):
-            report = await self.told(*extents)
-            await asyncio.sleep(0.5)
-        (status,) = report.extents
-        return status
-
-    async def exports(self) -> tuple[Export, ...]:
-        return await self.ports.exports.exports()
-
-    def on_disk(self) -> ExtentRecord | None:
-        """What stands on the medium, for whoever reads it next."""
-        found = choose(tuple(self.media.slots))
-        assert isinstance(found, Current), found
-        records = {record.id: record for record in found.description.extents}
-        return records.get(EXTENT)
-
-
-def sim(body: Callable[[Store], Awaitable[None]], *, enrolled: bool = True) -> None:
-    async def main() -> None:
-        store = Store(World(1))
-        if enrolled:
-            report = await store.told(enrol=True)
-            assert [disk.condition for disk in report.disks] == [DiskCondition.PRESENT]
-        await body(store)
-        await store.role.stop()
-
-    loop.run(main())
-
 
 # --- epochs -----------------------------------------------------------------------------------
 

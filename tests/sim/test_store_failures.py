@@ -7,6 +7,8 @@ import pytest
 
 from tests.sim import full_pass, shapes
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.recovery import RECORDED_S, lose, reboot_all, recover, settings
+from tests.sim.fixtures.services import REVOKE, problems
 from tests.sim.stores import (
     SIZE_BYTES,
     gateways,
@@ -20,8 +22,6 @@ from tests.sim.stores import (
     store_view,
     until_state,
 )
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_settings_recovery import RECORDED_S, reboot_all, settings
 from vastskyd.manager.rebuild import settings as rebuild_settings
 from vastskyd.manager.rebuild.stores import confirmed_access
 from vastskyd.manager.service import Manager
@@ -31,12 +31,6 @@ from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError
 from vastskyd.simulator.kernel.gateways import INDEX_WAIT_S
-
-REVOKE = requests.RemoveStoreKey(store="media", name="alice")
-
-
-async def problems(cluster: SimCluster) -> dict[str, str]:
-    return {each.kind: each.message for each in (await cluster.status()).worst_problems}
 
 
 async def shown(cluster: SimCluster, job: Job) -> Job:

@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim.backups import add_target
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.services import NO_INDEX, REVOKE, problems
 from tests.sim.stores import (
     gateways,
     new_key,
@@ -16,8 +17,6 @@ from tests.sim.stores import (
     store_view,
     until_state,
 )
-from tests.sim.test_store_failures import REVOKE, problems
-from tests.sim.test_stores import NO_INDEX
 from vastskyd.head.volume_server import VolumeServer
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState

@@ -8,6 +8,7 @@ import pytest
 
 from tests.sim import shapes
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.services import NO_INDEX, URL
 from tests.sim.stores import (
     SECRET,
     SIZE_BYTES,
@@ -34,9 +35,6 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.protocol.certificates import DAY_S
 from vastskyd.model.units import GIB, MIB, TIB
-
-URL = "postgresql://objects:hunter2@db.example.com/objects"
-NO_INDEX = {"index_url": URL, "index_size_bytes": 0}
 
 
 def test_a_store_is_created_used_and_deleted(caplog: pytest.LogCaptureFixture) -> None:

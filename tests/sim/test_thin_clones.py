@@ -7,13 +7,11 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.pools import TWO_STORES, attach_thin, problems, spacious
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.snapshots import HEAD, OTHER, at_the_end, copied, fail_steps, make, write_to
+from tests.sim.fixtures.volumes import simulate
 from tests.sim.shapes import converged
-from tests.sim.test_clones import HEAD, OTHER, at_the_end, copied, write_to
-from tests.sim.test_cluster import simulate
-from tests.sim.test_pending_snapshots import fail_steps
-from tests.sim.test_pool_growth import TWO_STORES, attach_thin, problems, spacious
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_snapshots import make
 from tests.tiers import long_except
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests

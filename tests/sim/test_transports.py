@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import TOGETHER, SimCluster
-from tests.sim.test_cluster import at_the_end, attached, simulate
-from tests.sim.test_recover import lose, recover
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.volumes import at_the_end, attached, simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.errors import ConflictError

@@ -3,13 +3,12 @@
 import asyncio
 
 import pytest
-from msgspec.structs import replace
 
-from tests.sim.cluster import POLICY, Shape, SimCluster
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.legs import GRAINS, content, host_of, read_hosts, segment
+from tests.sim.fixtures.recovery import HOSTS, PATIENT
+from tests.sim.fixtures.volumes import simulate
 from tests.sim.refusing import refuse_writes
-from tests.sim.test_cluster import simulate
-from tests.sim.test_own_disks import read_hosts
-from tests.sim.test_returning_legs import GRAINS, content, host_of, segment
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import AttachmentState, Layout, Role
@@ -17,10 +16,6 @@ from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.write_cache import WriteCache
-
-BOTH = (Role.STORAGE, Role.HEAD)
-HOSTS: Shape = {"m": ((Role.MANAGER, Role.HEAD), 0), "a": (BOTH, 1), "b": (BOTH, 1)}
-PATIENT = replace(POLICY, rebuild_delay_s=3000.0, sync_rate_max_kib_s=1024)
 
 
 async def written_on_second_leg(cluster: SimCluster) -> tuple[str, str]:

@@ -2,19 +2,27 @@
 
 import asyncio
 import random
-from collections.abc import Collection
 from functools import partial
 
 import msgspec
 import pytest
 
 from tests.sim import shapes
-from tests.sim.cluster import APART, POLICY, SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_pool_growth import attach_idle, attach_thin, overwrite
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_scrub import all_equal, data, flip, scrub
-from tests.sim.test_snapshots import HEAD, OTHER, make
+from tests.sim.cluster import POLICY, SimCluster
+from tests.sim.fixtures.legs import all_equal, data, flip, scrub
+from tests.sim.fixtures.pools import (
+    OLD,
+    attach_idle,
+    attach_thin,
+    has_old_contents,
+    overwrite,
+    run_older,
+    used,
+    with_old_contents,
+)
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.snapshots import HEAD, OTHER, make
+from tests.sim.fixtures.volumes import simulate
 from tests.tiers import long_except
 from vastskyd.head.pool_scrub import MappedSpace
 from vastskyd.manager.derived.desired_state import _unwiped
@@ -23,34 +31,12 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import BusyError, ConflictError
-from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, UNZEROED_POOL_FEATURE
+from vastskyd.model.ondisk.disk_metadata import UNZEROED_POOL_FEATURE
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.protocol.levels import adapt
 from vastskyd.model.units import KIB, MIB
-from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.kernel.md import FakeMd
 from vastskyd.simulator.kernel.pools import FakeThinPools
-
-OLD = 10**12
-"""Old contents are numbers from this one on, and differ everywhere."""
-
-
-def with_old_contents(cluster: SimCluster) -> SimCluster:
-    disks = [media for host in cluster.world.hosts.values() for media in host.media]
-    for number, media in enumerate(disks, start=1):
-        for grain in range(AREA_START_BYTES // MIB, media.size_bytes // MIB - 1):
-            media.data[grain] = number * OLD + grain
-    return cluster
-
-
-def used(segment_mib: int = 64) -> SimCluster:
-    policy = msgspec.structs.replace(POLICY, segment_max_bytes=segment_mib * MIB)
-    return with_old_contents(SimCluster(71, APART, policy=policy, disk_bytes=512 * MIB))
-
-
-def has_old_contents(cluster: SimCluster) -> bool:
-    return any(value >= OLD for legs in data(cluster) for leg in legs for value in leg.values())
-
 
 # --- old contents stay hidden -------------------------------------------------------------------
 
@@ -307,16 +293,6 @@ def test_scrub_waits_while_the_mappings_are_busy(monkeypatch: pytest.MonkeyPatch
 
 
 # --- older releases -----------------------------------------------------------------------------
-
-
-def run_older(monkeypatch: pytest.MonkeyPatch, older: Collection[str]) -> None:
-    content = NodeAgent._content
-
-    def as_older(agent: NodeAgent) -> object:
-        revision, parts, problems = content(agent)
-        return revision, parts | {"unzeroed_pools": agent._node not in older}, problems
-
-    monkeypatch.setattr(NodeAgent, "_content", as_older)
 
 
 def status_of(cluster: SimCluster, host: str) -> NodeStatus:

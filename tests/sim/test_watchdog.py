@@ -9,9 +9,9 @@ from typing import cast
 import pytest
 
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.test_cluster import LIMIT_S, attached, simulate
-from tests.sim.test_storage_service import Store
-from tests.sim.test_storage_service import sim as storage_sim
+from tests.sim.fixtures.storage_host import Store
+from tests.sim.fixtures.storage_host import sim as storage_sim
+from tests.sim.fixtures.volumes import LIMIT_S, attached, simulate
 from vastskyd import program
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.api.views import LocalView

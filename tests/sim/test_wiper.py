@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from tests.manager.test_reconcile import ACTIVE, IN, VOLUME, cluster, head_statuses, new_context
+from tests.manager.reconcile_fixtures import ACTIVE, IN, VOLUME, cluster, head_statuses, new_context
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
-from tests.sim.test_storage_service import RECOVERY, START_GRAIN, Store, sim, spec
+from tests.sim.fixtures.storage_host import RECOVERY, START_GRAIN, Store, sim, spec
+from tests.sim.fixtures.volumes import simulate
 from vastskyd.manager.state.placement import PlacedExtent
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import DiskId

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from tests.sim.by_hand import Stack
-from tests.sim.test_fakes import drop
+from tests.sim.fixtures.caches import drop
 from vastskyd.model.api.requests import Done, ShowJob
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import (

@@ -7,14 +7,13 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, Shape, SimCluster, data_grain
+from tests.sim.fixtures.caches import check_writers_are_killed_first
+from tests.sim.fixtures.pools import has_old_contents, used
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.services import IQN
+from tests.sim.fixtures.volumes import simulate
 from tests.sim.served import served_on
-from tests.sim.test_cluster import simulate
-from tests.sim.test_recover import lose, recover
-from tests.sim.test_served_volumes import IQN
-from tests.sim.test_unzeroed_pools import has_old_contents, used
 from vastskyd.head.observer import observe
-from vastskyd.head.planning.actions import EndWriters, FailLegIo
-from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import (
     CacheMode,
@@ -400,13 +399,6 @@ def test_unreachable_leg_is_awaited_when_the_other_has_lost_its_cache(returns: b
                 await asyncio.wait_for(flush, 2 * REBUILD_DELAY_S)
 
     run(body)
-
-
-async def check_writers_are_killed_first(cluster: SimCluster, head: str) -> None:
-    observed = await observe(cluster.world.ports(head).kernel)
-    actions = plan_teardown(cluster.state_of("v").id, observed, {}, force=True)
-    kinds = [type(action) for action in actions]
-    assert kinds.index(EndWriters) < kinds.index(FailLegIo)
 
 
 def test_forced_removal_kills_writers_before_a_flush_can_fail() -> None:

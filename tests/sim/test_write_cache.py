@@ -3,29 +3,20 @@
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
 
 import pytest
 
 from tests.sim.by_hand import Stack
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import simulate
+from tests.sim.fixtures.caches import GRAINS, Program, with_caches
+from tests.sim.fixtures.volumes import simulate
 from tests.tiers import long_except
 from vastskyd.model.units import MIB
 from vastskyd.simulator import loop
-from vastskyd.simulator.kernel.blocks import Bio, IoError, Op, PowerLostError
+from vastskyd.simulator.kernel.blocks import Bio, Op
 from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.write_cache import WriteCache
 from vastskyd.simulator.world import World
-
-GRAINS = 16
-
-
-def with_caches(world: World) -> list[FakeMedia]:
-    media = [each for host in world.hosts.values() for each in host.media]
-    for each in media:
-        each.cache = WriteCache()
-    return media
 
 
 def sim(test: Callable[[Stack], Awaitable[None]], seed: int = 1) -> None:
@@ -89,51 +80,6 @@ def _flushes(stack: Stack, number: int) -> int:
 
 
 # --- the cluster ------------------------------------------------------------------------------
-
-
-@dataclass
-class Program:
-    """Writes and flushes, as a database does. `durable`: what a flush was answered for; `maybe`:
-    what was written since."""
-
-    cluster: SimCluster
-    head: str
-    tag: int = 0
-    flushed: int = 0
-    noticed: int = 0
-    durable: dict[int, int] = field(default_factory=dict)
-    maybe: dict[int, set[int]] = field(default_factory=dict)
-
-    async def run(self) -> None:
-        host = self.cluster.world.hosts[self.head]
-        while True:
-            written = {}
-            try:
-                for grain in range(self.tag % 3, GRAINS, 3):
-                    self.tag += 1
-                    self.maybe.setdefault(grain, set()).add(self.tag)
-                    await host.write("v", grain, self.tag)
-                    written[grain] = self.tag
-                    await asyncio.sleep(0.05)
-                await host.flush("v")
-            except (IoError, PowerLostError):
-                return
-            self.flushed += 1
-            for grain, tag in written.items():
-                self.durable[grain] = tag
-                self.maybe[grain] = {tag}
-
-    def flushed_again(self) -> bool:
-        """Some times since this was last true."""
-        if self.flushed < self.noticed + 3:
-            return False
-        self.noticed = self.flushed
-        return True
-
-    def check(self, media: dict[int, int]) -> None:
-        for grain, tag in self.durable.items():
-            allowed = {tag, *self.maybe[grain]}
-            assert media.get(grain, 0) in allowed, f"grain {grain}: {media.get(grain)}, {allowed}"
 
 
 async def _under_way(cluster: SimCluster) -> tuple[Program, "asyncio.Task[None]"]:

@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 import pytest
 
+from tests.store.identity_fixtures import IDENTITY
 from tests.store.small import file_system
-from tests.store.test_identity import IDENTITY
 from vastskyd.model.errors import NoSpaceError, NotFoundError
 from vastskyd.model.units import KIB
 from vastskyd.store import identity_file

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.areas import AREAS, areas_of
-from tests.contract.test_on_real_kernel import SUITES
+from tests.contract.suite_fixtures import SUITES
 
 ROOT = Path(__file__).resolve().parents[2]
 

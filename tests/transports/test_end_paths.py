@@ -1,15 +1,14 @@
 """Tests that requests of an ended connection never reach the disk after later ones."""
 
 import asyncio
-import struct
 from collections.abc import AsyncIterator
-from typing import Any
 
 import pytest
 
 from tests.contract.exports_world import QemuWorld, qemu_world
 from tests.transports.holding_disk import HoldingDisk
 from tests.transports.nbd_client import NbdClient, RefusedError
+from tests.transports.socket_fixtures import over_socket, send_write
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import ExtentId, NodeId
@@ -25,23 +24,6 @@ BLOCK = 512
 async def world() -> AsyncIterator[QemuWorld]:
     async with qemu_world() as found:
         yield found
-
-
-def over_socket(add_node: Any) -> Any:
-    """Returns `add_node` changed so that the disk below the node is a server on a socket."""
-
-    def command(export: Export, device: str) -> qmp_commands.Command:
-        name, node = add_node(export, device)
-        node["file"] = {"driver": "nbd", "server": {"type": "unix", "path": device}, "export": "d"}
-        return name, node
-
-    return command
-
-
-def send_write(client: NbdClient, content: bytes) -> None:
-    """Sends a write without waiting for the answer."""
-    header = struct.pack(">IHHQQI", 0x25609513, 0, 1, 9, 0, len(content))
-    client._socket.sendall(header + content)
 
 
 async def until_left(world: QemuWorld) -> None:

@@ -9,7 +9,7 @@ from tests.contract.exports_world import QemuWorld
 from tests.transports.holding_disk import HoldingDisk
 from tests.transports.nbd_client import NbdClient
 from tests.transports.qemu_versions import major_version, world
-from tests.transports.test_end_paths import over_socket, send_write
+from tests.transports.socket_fixtures import over_socket, send_write
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import ExtentId, NodeId

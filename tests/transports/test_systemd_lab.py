@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from tests.contract.exports_world import SystemdWorld, systemd_world
-from tests.contract.test_exports import EXTENT1, EXTENT2, HEAD1, HEAD2, export
+from tests.contract.nbd_fixtures import EXTENT1, EXTENT2, HEAD1, HEAD2, export
 from tests.transports.nbd_client import NbdClient, RefusedError
 from tests.transports.thread_activity import serving_thread
 from vastskyd.kernel.subprocesses import run

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.calls_here import CallsHere
+from tests.kernel.device_fixtures import waiting_locks
 from tests.kernel.loops import flushes, loop_device
-from tests.kernel.test_direct_io import waiting_locks
 from tests.requirements import require_program
-from tests.udev.test_new_disks import opened
+from tests.udev.disk_fixtures import opened
 from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.kernel import direct_io, idle_zeroing
 from vastskyd.model.errors import ConflictError

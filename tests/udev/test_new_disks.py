@@ -1,16 +1,14 @@
 """Finds traces of earlier use on a disk, before it is enrolled automatically. On real block
 devices."""
 
-import subprocess
-import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.kernel.calls_here import CallsHere
 from tests.kernel.loops import loop_device
+from tests.udev.disk_fixtures import opened
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES
 from vastskyd.model.units import MIB
 from vastskyd.ports.disks import BlockDevice
@@ -30,19 +28,6 @@ def put(disk: str, offset_bytes: int) -> None:
     with open(disk, "r+b") as file:
         file.seek(offset_bytes)
         file.write(b"x")
-
-
-@contextmanager
-def opened(disk: str, flags: str) -> Iterator[None]:
-    """Has another program open the disk."""
-    code = f"import os; os.open({disk!r}, {flags}); print(1, flush=True); input()"
-    with subprocess.Popen(
-        [sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-    ) as program:
-        assert program.stdout is not None
-        program.stdout.readline()
-        yield
-        program.communicate("\n", timeout=30)
 
 
 async def listed(disk: str) -> BlockDevice:

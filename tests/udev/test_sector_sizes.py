@@ -8,7 +8,7 @@ import pytest
 
 from tests.kernel.calls_here import CallsHere
 from tests.kernel.loops import loop_device
-from tests.sim.test_storage_service import Store, sim
+from tests.sim.fixtures.storage_host import Store, sim
 from vastskyd.kernel import sysfs
 from vastskyd.model.units import MIB
 from vastskyd.udev.discovery import LinuxDisks

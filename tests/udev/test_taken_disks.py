@@ -9,7 +9,7 @@ import pytest
 
 from tests.kernel.calls_here import CallsHere
 from tests.kernel.loops import loop_device
-from tests.udev.test_new_disks import opened
+from tests.udev.disk_fixtures import opened
 from vastskyd.kernel import device_users
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, SLOT_MAGIC

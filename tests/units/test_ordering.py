@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.units.test_sandbox import UNITS
+from tests.units.unit_fixtures import UNITS
 
 
 def listed(unit: str, key: str) -> set[str]:

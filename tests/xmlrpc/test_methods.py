@@ -2,50 +2,20 @@
 
 import asyncio
 import errno
-from typing import Any
 from xmlrpc.client import Fault, dumps, loads
 
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.test_cluster import attached, simulate
-from tests.sim.test_failing_disks import state_of
+from tests.sim.fixtures.disks import state_of
+from tests.sim.fixtures.volumes import attached, simulate
+from tests.xmlrpc.client_fixtures import Client, large, small
 from vastskyd.model.cluster.records import DiskState
 from vastskyd.model.ids import NodeId
-from vastskyd.model.units import GIB
 from vastskyd.xmlrpc.methods import METHODS, answer_call
 
 HIGH, OFFLINE = 1, 4
 HEAD, STORE, DISK, EXTENT = 1, 2, 3, 4
-
-
-class Client:
-    """Calls as VastSky's programs do."""
-
-    def __init__(self, cluster: SimCluster) -> None:
-        self._cluster = cluster
-
-    async def call(self, method: str, **members: Any) -> Any:
-        body = dumps(({"ver": 5, **members},), method).encode()
-        (value,), _ = loads(await answer_call(self._cluster.ask, "192.0.2.9", body))
-        return value
-
-    async def fault(self, method: str, **members: Any) -> int:
-        with pytest.raises(Fault) as caught:
-            await self.call(method, **members)
-        return caught.value.faultCode
-
-    async def volume(self, name: str) -> dict[str, Any]:
-        (found,) = await self.call("listLogicalVolumes", lvolname=name)
-        return found
-
-
-def large() -> SimCluster:
-    return SimCluster(71, disk_bytes=8 * GIB)
-
-
-def small() -> SimCluster:
-    return SimCluster(72)
 
 
 def test_volume_life_cycle() -> None:

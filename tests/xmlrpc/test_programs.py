@@ -10,8 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, Shape, SimCluster
-from tests.sim.test_cluster import attached, simulate
-from tests.xmlrpc.test_methods import Client, large, small
+from tests.sim.fixtures.volumes import attached, simulate
+from tests.xmlrpc.client_fixtures import Client, large, small
 from vastskyd.model.api.requests import ShowJob
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import UnreachableError

@@ -1,6 +1,7 @@
 """One mutant: a promise's mechanism switched off by a change of a few words in one file."""
 
 import ast
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -51,7 +52,8 @@ def _missing(root: Path, test: str) -> str:
     if not path.exists():
         return f"there is no {file}"
     function = name.partition("[")[0]
-    if function and f"def {function}(" not in path.read_text():
+    # A test that runs for several layouts is imported instead of defined.
+    if function and not re.search(rf"def {function}\(|\n    {function},", path.read_text()):
         return f"there is no test {test}"
     return ""
 

@@ -2,23 +2,12 @@
 
 import pytest
 
+from tests.cluster.apart.security_fixtures import has_other_ca, trusted
 from tools.cluster.cluster import Cluster, Writer, eventually
 
 pytestmark = pytest.mark.lab
 
-TLS = "/var/lib/vastsky/tls"
 SERVERS = "systemctl show -P MainPID 'vastsky-export@*'"
-
-
-def trusted(cluster: Cluster) -> set[str]:
-    """What all hosts trust, each as one text."""
-    return {cluster[name].run(f"cat {TLS}/ca-cert.pem").stdout for name in cluster.all}
-
-
-def has_other_ca(cluster: Cluster, before: str) -> bool:
-    """Whether all hosts trust another CA than before, and only that one."""
-    now = trusted(cluster)
-    return len(now) == 1 and before not in now and "".join(now).count("BEGIN CERTIFICATE") == 1
 
 
 def test_the_ca_is_replaced_under_writes(cluster: Cluster) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_serve_lab import ADDRESS, connect
+from tests.cluster.volume_fixtures import ADDRESS, connect
 from tools.cluster import fua_writer
 from tools.cluster.cluster import make_cluster
 from tools.cluster.hosts import DISKS, MANAGER, PROGRAMS

@@ -1,22 +1,14 @@
 """A cluster whose data path is encrypted: a storage host of it is lost, and then the manager's
 database, under programs that write."""
 
-import json
-
 import pytest
 
+from tests.cluster.apart.security_fixtures import DATABASE, LOSSES, status, wait_for_all
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
 from tools.cluster.hosts import MANAGER, MIB
 
 pytestmark = pytest.mark.lab
-
-DATABASE = "/var/lib/vastsky/manager.db"
-LOSSES = {
-    # Its log goes too: the newest of all pages may stand there, and the file be whole by it.
-    "empty": f"rm -f {DATABASE}-*; truncate -s 0 {DATABASE}",
-    "garbage": f"rm -f {DATABASE}-*; dd if=/dev/urandom of={DATABASE} bs=64k count=4 status=none",
-}
 
 
 def test_a_storage_host_is_lost_under_an_encrypted_volume(cluster: Cluster) -> None:
@@ -36,20 +28,6 @@ def test_a_storage_host_is_lost_under_an_encrypted_volume(cluster: Cluster) -> N
         cluster.healthy("secret")
         head.run(f"cmp -n {8 * MIB} /run/random {device}")
         compare_copies(cluster.hosts, "head1", cluster.hosts.stores, 2)
-
-
-def status(cluster: Cluster) -> str:
-    return cluster[MANAGER].run("vastskyctl status", check=False).stdout
-
-
-def wait_for_all(cluster: Cluster) -> None:
-    """All hosts have spoken, and have had their time to."""
-
-    def heard() -> bool:
-        said = json.loads(cluster.ctl("cluster recover --dry-run --json").stdout)
-        return len(said["nodes"]) == len(cluster.all) and not said["missing"]
-
-    eventually("all hosts have spoken", heard, 120)
 
 
 def is_as_before(cluster: Cluster, stood: list[str]) -> bool:

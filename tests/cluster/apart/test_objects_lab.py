@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.apart.object_fixtures import ADDRESS, DISK, JOB_S, MEMORY_MIB, PACKAGES
 from tools.cluster.cluster import Cluster, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.cluster.s3_client import BUCKET, Client, presigned_get, verifying_client
@@ -18,14 +19,6 @@ from vastskyd.model.api import views
 pytestmark = pytest.mark.lab
 
 INDEX_HEAD, SET_HEAD = "head2", "head3"
-DISK = "nvme0"
-ADDRESS = "10.77.0.220"
-JOB_S = 900
-MEMORY_MIB = 640
-PACKAGES = (
-    "postgresql",
-    *(f"python3-{name}" for name in ("aiohttp", "asyncpg", "awscrt", "msgpack", "uvloop")),
-)
 OWN_SERVER = "pg_lsclusters --no-header; cat /var/lib/postgresql/*/main/postmaster.pid"
 LEFTOVERS = f"""\
 ls /run/vastsky/served

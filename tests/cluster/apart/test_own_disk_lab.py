@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.apart.own_disk_fixtures import DISK, OTHERS, start
 from tools.cluster.cluster import Cluster, Writer, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.lab.disks import Disk
@@ -11,21 +12,10 @@ from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
 
-OTHERS = ("store1", "store2")
-DISK = "nvme0"
 # Format NVM, with 8 bytes of metadata and protection type 1, through NVME_IOCTL_ADMIN_CMD.
 FORMAT_PROTECTED = """python3 -c 'import fcntl, struct, sys
 command = struct.pack("<B3xI32xI28x", 0x80, 1, 1 | 1 << 5)
 sys.exit(fcntl.ioctl(open("/dev/nvme0n1"), 0xC0484E41, bytearray(command)))'"""
-
-
-def start(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
-    """Makes a cluster of three hosts, each with all roles and a disk."""
-    hosts = Hosts(lab, heads=(MANAGER,), stores=OTHERS)
-    plan = {name: [Disk(DISK, 256 * MIB)] for name in (MANAGER, *OTHERS)}
-    lab.up(plan, debs=debs, prepare=hosts.prepare)
-    unite(hosts, DISK)
-    return Cluster(lab, hosts)
 
 
 def test_the_own_disk_of_a_head_is_pulled(lab_template: None, debs: tuple[Path, ...]) -> None:

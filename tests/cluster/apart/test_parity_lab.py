@@ -17,7 +17,7 @@ from tests.cluster.apart.parity_volume import (
     ParityVolume,
     print_diagnosis,
 )
-from tests.cluster.apart.test_encrypted_lab import LOSSES, status, wait_for_all
+from tests.cluster.apart.security_fixtures import LOSSES, status, wait_for_all
 from tests.cluster.matrix import STILL_S
 from tests.lab.fixtures import PASSED
 from tools.cluster import parity

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.apart.test_own_disk_lab import OTHERS, start
+from tests.cluster.apart.own_disk_fixtures import OTHERS, start
 from tools.cluster.cluster import eventually
 from tools.cluster.hosts import MANAGER
 from tools.cluster.shares import (

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_clones_lab import stands_alone
+from tests.cluster.volume_fixtures import stands_alone
 from tools.bench.jobs import counts
 from tools.cluster.cluster import Cluster, eventually, make_cluster
 from tools.lab.lab import Lab

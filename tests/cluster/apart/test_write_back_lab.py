@@ -6,40 +6,22 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.apart.write_back_fixtures import (
+    FLUSHED_BLOCKS,
+    HEAD,
+    STORES,
+    start_writer,
+    stop,
+    until_write_back,
+    until_written,
+    verify,
+)
 from tools.cluster.cluster import Cluster, eventually, make_cluster
 from tools.cluster.hosts import DISKS
 from tools.lab.guest import Result
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
-
-HEAD, STORES = "head2", ("store1", "store2")
-DEVICE = "/dev/vastsky/cached"
-FLUSHED_BLOCKS = 16
-# Writes numbered blocks, and flushes only the first ones, and at the end. All are in one region of
-# md's bitmap, and md sees no pause, so it has no reason to flush either.
-WRITER = f"""
-import mmap, os, time
-fd, block, number = os.open("{DEVICE}", os.O_WRONLY | os.O_DIRECT), mmap.mmap(-1, 4096), 0
-while number < 512 and not os.path.exists("/run/stop"):
-    block[:] = b"%8d" % number * 512
-    os.pwrite(fd, block, number * 4096)
-    number += 1
-    if number == {FLUSHED_BLOCKS}:
-        os.fsync(fd)
-    with open("/run/written", "a") as written:
-        written.write(".")
-    time.sleep(0.2)
-os.fsync(fd)
-print(number)
-"""
-READER = f"""
-import mmap, os, sys
-fd, block = os.open("{DEVICE}", os.O_RDONLY | os.O_DIRECT), mmap.mmap(-1, 4096)
-for number in range(int(sys.argv[1])):
-    os.preadv(fd, [block], number * 4096)
-    assert block[:] == b"%8d" % number * 512, f"block {{number}} is lost"
-"""
 
 
 @pytest.fixture(scope="module")
@@ -54,33 +36,6 @@ def writer(cluster: Cluster) -> Iterator[Future[Result]]:
     cluster.mend()
 
 
-def start_writer(cluster: Cluster) -> Future[Result]:
-    """Runs WRITER on a new volume, until the disks hold unflushed writes."""
-    cluster.ctl("volume create cached 64M --cache write-back", 90)
-    cluster.ctl(f"volume attach cached {HEAD}", 90)
-    until_write_back(cluster)
-    cluster[HEAD].run("rm -f /run/stop; : > /run/written")
-    cluster[HEAD].put("/run/writer.py", WRITER.encode())
-    running = cluster[HEAD].begin("exec python3 /run/writer.py", timeout_s=1800)
-    until_written(cluster, FLUSHED_BLOCKS + 10)
-    return running
-
-
-def until_write_back(cluster: Cluster) -> None:
-    def is_reached() -> bool:
-        return all(leg.write_back for leg in cluster.volume("cached").segments[0].legs)
-
-    eventually("all legs are write-back", is_reached, 90)
-
-
-def until_written(cluster: Cluster, more: int) -> None:
-    def written() -> int:
-        return len(cluster[HEAD].get("/run/written"))
-
-    wanted = written() + more
-    eventually(f"{more} more blocks are written", lambda: written() >= wanted, 120)
-
-
 def cut_power(cluster: Cluster, *stores: str) -> None:
     def dropped_bytes() -> int:
         caches = (cluster[store].disk_cache(disk) for store in stores for disk in DISKS)
@@ -90,18 +45,6 @@ def cut_power(cluster: Cluster, *stores: str) -> None:
     for store in stores:
         cluster[store].kill()
     assert dropped_bytes() > before, "no write was lost, so nothing is tested"
-
-
-def stop(cluster: Cluster, writer: Future[Result]) -> int:
-    """Returns how many blocks the writer has flushed."""
-    cluster[HEAD].run("touch /run/stop")
-    return int(writer.result(180).stdout)
-
-
-def verify(cluster: Cluster, blocks: int, head: str = HEAD) -> None:
-    cluster.healthy("cached", limit_s=180)
-    cluster[head].run(["python3", "-c", READER, str(blocks)])
-    assert "no difference" in cluster.ctl("volume scrub cached", 180).stdout
 
 
 def test_disks_flush_only_when_asked(cluster: Cluster, writer: Future[Result]) -> None:

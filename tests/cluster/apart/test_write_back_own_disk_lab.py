@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.apart.test_write_back_lab import (
+from tests.cluster.apart.write_back_fixtures import (
     DEVICE,
     HEAD,
     start_writer,

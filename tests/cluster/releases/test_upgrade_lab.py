@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.releases.upgrade_fixtures import LIMIT_S, overwrite, verify
 from tests.samples import require_history
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.cluster.copies import compare_copies
-from tools.lab.guest import Guest
 from tools.lab.lab import Lab
 from tools.releases import history
 
@@ -18,7 +18,6 @@ pytestmark = pytest.mark.lab
 HEAD = "head1"
 STORES = ("store1", "store2")
 ORDER = ("store1", HEAD, "store2")
-LIMIT_S = 300
 FEATURE_VOLUMES = {"origin": "16M", "thin": "128M --thin", "mirrored": "16M --layout mirror"}
 SNAPSHOT = "origin@old"
 
@@ -109,20 +108,3 @@ def feature_volumes(cluster: Cluster) -> Iterator[None]:
     for name in (SNAPSHOT, *FEATURE_VOLUMES):
         cluster.ctl(f"volume detach {name}", LIMIT_S)
         cluster.ctl(f"volume delete {name} --yes", LIMIT_S)
-
-
-def overwrite(head: Guest, volume: str) -> str:
-    """Writes random data to the start of a volume, and returns its digest."""
-    device = f"/dev/vastsky/{volume}"
-    return head.run(
-        "head -c 2M /dev/urandom > /run/pattern"
-        f" && dd if=/run/pattern of={device} bs=1M oflag=direct conv=fsync,nocreat status=none"
-        " && sha256sum < /run/pattern",
-        LIMIT_S,
-    ).stdout
-
-
-def verify(head: Guest, digests: dict[str, str]) -> None:
-    for name, digest in digests.items():
-        read = f"dd if=/dev/vastsky/{name} bs=1M count=2 iflag=direct status=none | sha256sum"
-        assert head.run(read, LIMIT_S).stdout == digest, name

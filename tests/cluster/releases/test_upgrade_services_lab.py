@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.apart.test_objects_lab import ADDRESS, DISK, JOB_S, MEMORY_MIB, PACKAGES
-from tests.cluster.releases.test_upgrade_lab import overwrite, verify
+from tests.cluster.apart.object_fixtures import ADDRESS, DISK, JOB_S, MEMORY_MIB, PACKAGES
+from tests.cluster.releases.upgrade_fixtures import overwrite, verify
 from tests.samples import require_history, since
 from tools.cluster.cluster import Cluster, Writer, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.transports.served.test_smb import INJECTIONS, shared
+from tests.transports.served.smb_fixtures import INJECTIONS, shared
 from vastskyd.model.cluster.serving import NfsNetwork
 from vastskyd.model.errors import InvalidError
 from vastskyd.transports.served.nfs import exports

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from tests.transports.test_served import ID, SERVING, Host
+from tests.transports.serving_fixtures import ID, SERVING, Host
 from vastskyd.model.cluster.object_services import (
     GatewayConfig,
     GatewayKey,

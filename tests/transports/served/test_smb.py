@@ -14,9 +14,10 @@ from hypothesis import strategies as st
 
 from tests.requirements import require_program
 from tests.transports.served.namespace import Namespace, namespace
-from tests.units.test_sandbox import UNITS
+from tests.transports.served.smb_fixtures import ADDRESS, ID, INJECTIONS, shared
+from tests.units.unit_fixtures import UNITS
 from tests.waiting import HANG_LIMIT_S, block_until
-from vastskyd.model.cluster.serving import Mount, NfsNetwork, Serving, Share, ShareUser
+from vastskyd.model.cluster.serving import NfsNetwork, ShareUser
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.nt_hash import nt_hash
@@ -24,20 +25,11 @@ from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import smb
 from vastskyd.transports.served.directory import Applied, SettingsDirectory
 
-ID = VolumeId("ffffffff0000000189abcdef")
 DIRECTORY = f"/run/vastsky/served/{ID}"
 FILES = "/srv/vastsky/docs/files"
 VERSIONS = f"/srv/vastsky/.versions/{ID}"
-ADDRESS = "192.0.2.10"
 ALICE = ShareUser("alice", 200_001, nt_hash("first"))
 BOB = ShareUser("bob", 2_000_000_000, nt_hash("second"))
-INJECTIONS = ["a\n[b]", "a]", "a b", "a,b", "%U", "@a", "+a", "a:0", "a\\", "a\n", "../a", "", "а"]  # noqa: RUF001
-
-
-def shared(*users: ShareUser, name: str = "docs", nfs: tuple[NfsNetwork, ...] = ()) -> ServedVolume:
-    share = Share(nfs=nfs, smb=True, users=users)
-    serving = Serving((), "", "", address=f"{ADDRESS}/24", mount=Mount(), share=share)
-    return ServedVolume(ID, "/dev/null", serving, name=name)
 
 
 @pytest.mark.parametrize("text", INJECTIONS)

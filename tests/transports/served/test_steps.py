@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from tests.kernel.loops import loop_device
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
-from tests.transports.test_served import ID, ISCSI, SERVICE, SHARE
+from tests.transports.serving_fixtures import ID, ISCSI, SERVICE, SHARE
 from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Mount
 from vastskyd.model.cluster.stores import StorePart, is_foreign

@@ -1,0 +1,96 @@
+"""Sample services and a host that serves them."""
+
+import asyncio
+
+from msgspec.structs import replace
+
+from vastskyd.model.cluster.serving import Mount, NfsNetwork, Serving, Share
+from vastskyd.model.errors import DeviceError
+from vastskyd.ports.volume_target import ServedVolume
+from vastskyd.transports.served.systemd import UnitState
+from vastskyd.transports.served.target import ServedVolumes
+
+ID = "0123456789abcdef01234567"
+BOTH = Share(nfs=(NfsNetwork(network="192.0.2.0/24"),), smb=True)
+SERVING = Serving(initiators=(), user="", secret="", address="192.0.2.10/24", mount=Mount())
+SHARE = ServedVolume(ID, "/dev/dm-3", replace(SERVING, share=BOTH), "docs", 1 << 30, "first")
+SERVICE = replace(SHARE, serving=replace(SERVING, units=("db.service",)))
+ISCSI = ServedVolume(ID, "/dev/dm-3", replace(SERVING, initiators=("iqn.x",), mount=None))
+MARKERS = {"mount": "mounted", "address": "announced"}
+
+
+def short(unit):
+    return unit.removeprefix("vastsky-").removesuffix(".service").removesuffix(f"@{ID}")
+
+
+class Host:
+    """systemd and the iSCSI target. Units maintain their markers as steps.bash does."""
+
+    def __init__(self, root):
+        self.root, self.directory = root, root / ID
+        self.running, self.failing, self.stuck, self.targets = set(), set(), set(), {}
+        self.unreloadable, self.log = set(), []
+
+    def do(self, method, *arguments):
+        """Each call is made by a new vastskyd."""
+        self.log = []
+        target = ServedVolumes(self, self, self.root, self.root / "proc", self.root / "sys")
+        return asyncio.run(getattr(target, method)(*arguments))
+
+    async def job(self, verb, units):
+        names = [short(each) for each in units]
+        if verb == "start":
+            names = [each for each in names if each not in self.running]
+        if verb == "stop":
+            names = [each for each in names if each in self.running]
+        self.log += [f"{verb} {' '.join(names)}"] if names else []
+        for name in names:
+            marker = self.directory / MARKERS.get(name, "other")
+            if verb == "start" and name not in self.failing:
+                self.running.add(name)
+                marker.touch()
+            if verb == "stop":
+                self.running.remove(name)
+                if name not in self.stuck:
+                    marker.unlink(missing_ok=True)
+        if verb == "start" and self.failing.intersection(names):
+            raise DeviceError("systemctl failed")
+        can_fail = names != ["mount"] or (self.directory / "started").exists()  # by growing
+        if verb == "reload" and can_fail and self.unreloadable.intersection(names):
+            raise DeviceError("the reload failed")
+
+    async def states(self, units):
+        return {
+            unit: UnitState(True, pid=1)
+            if short(unit) in self.running
+            else UnitState(failure="has failed" if short(unit) in self.failing else "")
+            for unit in units
+        }
+
+    async def run(self, command):
+        self.log.append(command[-1])
+        if "address" in self.stuck:
+            raise DeviceError("the link stays up")
+        (self.directory / "announced").unlink()
+
+    async def kill(self, units):
+        self.log += [f"kill {short(each)}" for each in units]
+
+    async def reset_failed(self, units):
+        pass
+
+    async def served(self):
+        return tuple(self.targets.values())
+
+    async def serve(self, volume):
+        self.log.append("create target")
+        self.targets[volume.volume] = volume
+
+    async def disconnect(self, volume):
+        self.log.append("abort sessions")
+        if "sessions" in self.stuck:
+            raise DeviceError("a connection cannot be aborted")
+
+    async def stop(self, volume):
+        self.log.append("remove target")
+        self.targets.pop(volume.volume, None)
