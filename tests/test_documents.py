@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from vastskyd.config.settings import EFFECTS, Config
-from vastskyd.manager.commands import store_creation
+from vastskyd.manager.features.objects import creation as store_creation
 from vastskyd.model.cluster import network, stores
 from vastskyd.store.etcd import members
 

@@ -10,7 +10,8 @@ from vastskyd.cli.commands.cluster.group import token
 from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
 from vastskyd.dbus.call_limits import MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
 from vastskyd.head import leg_monitor
-from vastskyd.manager.commands import dispatch, join, store_creation
+from vastskyd.manager.commands import dispatch, join
+from vastskyd.manager.features.objects import creation as store_creation
 from vastskyd.manager.rules import balance
 from vastskyd.manager.state import new_segments
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, time
 
 import pytest
 
-from vastskyd.manager.state.backup_times import (
+from vastskyd.manager.features.backups.times import (
     DAY_S,
     HOUR_S,
     find_zone,

@@ -67,7 +67,7 @@ STATES = {
 
 def made() -> Iterator[tuple[str, str]]:
     """Yields the kinds and severities in the calls that make problems."""
-    derived = ("derived/problems.py", "derived/backup_views.py", "derived/store_views.py")
+    derived = ("derived/problems.py", "features/backups/views.py", "features/objects/views.py")
     for name in (*derived, "record_store.py", "recovery_mode.py"):
         for node in ast.walk(ast.parse((TOP / "vastskyd/manager" / name).read_text())):
             match node:

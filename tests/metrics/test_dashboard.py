@@ -10,7 +10,8 @@ import pytest
 
 from tests.metrics.catalogue import METRICS
 from tests.metrics.recording import RULES, promtool
-from vastskyd.manager.derived import service_metrics, store_metrics
+from vastskyd.manager.derived import service_metrics
+from vastskyd.manager.features.objects import metrics as store_metrics
 from vastskyd.node import gateway_metrics
 
 DASHBOARD = json.loads(RULES.with_name("dashboard.json").read_text())

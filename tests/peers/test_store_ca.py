@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from vastskyd.manager.rules.store_certificates import internal_pair, new_ca, tls_pair
+from vastskyd.manager.features.objects.certificates import internal_pair, new_ca, tls_pair
 from vastskyd.model.cluster.stores import KeyPair
 from vastskyd.peers.store_ca import certify
 

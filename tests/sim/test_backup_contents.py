@@ -24,7 +24,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import reboot_head, skip
 from tests.sim.fixtures.legs import flip, scrub
 from vastskyd.head.backup_runs import BackupRuns
-from vastskyd.manager.state.backup_times import DAY_S
+from vastskyd.manager.features.backups.times import DAY_S
 from vastskyd.model.api import requests
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError, NoSpaceError
 from vastskyd.model.state.backup_state import RunInput

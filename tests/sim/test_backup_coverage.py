@@ -22,7 +22,7 @@ from tests.sim.backups import (
 )
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import skip
-from vastskyd.manager.state.backup_times import DAY_S
+from vastskyd.manager.features.backups.times import DAY_S
 from vastskyd.model.api import requests, views
 
 VERIFY = requests.VerifyBackups(volume="v")

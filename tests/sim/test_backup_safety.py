@@ -28,8 +28,8 @@ from tests.sim.backups import (
 )
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import reboot_head, skip
+from vastskyd.manager.features.backups.times import DAY_S
 from vastskyd.manager.service import Manager
-from vastskyd.manager.state.backup_times import DAY_S
 from vastskyd.model.api import requests
 from vastskyd.model.errors import CancelledError, DeviceError, InvalidError
 from vastskyd.model.units import MIB

@@ -22,8 +22,8 @@ from tests.sim.stores import (
     store_view,
     until_state,
 )
+from vastskyd.manager.features.objects.recovery import confirmed_access
 from vastskyd.manager.rebuild import settings as rebuild_settings
-from vastskyd.manager.rebuild.stores import confirmed_access
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests

@@ -4,7 +4,7 @@ from tools.mutants.mutant import mutant
 
 _CONTENTS = "tests/sim/test_backup_contents.py"
 _COVERAGE = "tests/sim/test_backup_coverage.py"
-_TASKS = "vastskyd/manager/rules/backup_tasks.py"
+_TASKS = "vastskyd/manager/features/backups/tasks.py"
 
 MUTANTS = (
     mutant(
@@ -17,14 +17,14 @@ MUTANTS = (
     mutant(
         "backup-ignores-replaced-leg",
         "later backups inherit the data of a corrupt leg that was replaced",
-        "vastskyd/manager/state/backup_bases.py",
+        "vastskyd/manager/features/backups/bases.py",
         ("return plan.legs == ", "return True or "),
         f"{_CONTENTS}::test_causes_of_a_full_read[replaced-leg]",
     ),
     mutant(
         "backup-comparison-unconfirmed",
         "a comparison that an older head has skipped succeeds",
-        "vastskyd/manager/rules/backup_results.py",
+        "vastskyd/manager/features/backups/results.py",
         ("if not status.compared:", "if False:"),
         f"{_CONTENTS}::test_comparison_fails_on_a_head_that_ignores_it",
     ),

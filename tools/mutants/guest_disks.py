@@ -31,7 +31,7 @@ MUTANTS = (
     mutant(
         "guest-disk-restored-visible",
         "a restored guest disk is probed by its head",
-        "vastskyd/manager/rules/restores.py",
+        "vastskyd/manager/features/backups/restores.py",
         ("for_guest=original.for_guest,", "for_guest=False,"),
         f"{_GUESTS}::test_backup_restores_a_guest_disk",
     ),

@@ -73,7 +73,7 @@ MUTANTS = (
     mutant(
         "objects-append-only-unknown-to-older-head",
         "a head of release 0.4.0 gives an append-only key full rights",
-        "vastskyd/manager/commands/stores.py",
+        "vastskyd/manager/features/objects/commands.py",
         ("request.read_only or request.append_only", "request.read_only"),
         "tests/sim/test_store_upgrade.py",
     ),

@@ -2,9 +2,9 @@
 
 from tools.mutants.mutant import mutant
 
-_RULES = "vastskyd/manager/rules/stores.py"
-_REMOVAL = "vastskyd/manager/rules/store_removal.py"
-_GUARDS = "vastskyd/manager/commands/store_guards.py"
+_RULES = "vastskyd/manager/features/objects/rules.py"
+_REMOVAL = "vastskyd/manager/features/objects/removal.py"
+_GUARDS = "vastskyd/manager/features/objects/guards.py"
 _STORES = "tests/sim/test_stores.py"
 _FAILURES = "tests/sim/test_store_failures.py"
 _DRAINED = f"{_STORES}::test_a_set_is_deleted_only_when_it_is_drained"
@@ -32,14 +32,14 @@ MUTANTS = (
     mutant(
         "store-stays-new",
         "a head may replace a missing index with an empty one",
-        "vastskyd/manager/state/stores.py",
+        "vastskyd/manager/features/objects/state.py",
         ("new=settings.new,", "new=True,"),
         _USED,
     ),
     mutant(
         "store-fills-an-unknown-set",
         "files go to a set that a gateway does not know yet",
-        "vastskyd/manager/state/stores.py",
+        "vastskyd/manager/features/objects/state.py",
         ("weight=0 if each.joining else each.weight,", "weight=each.weight,"),
         f"{_STORES}::test_a_new_set_gets_files_only_when_all_gateways_know_it",
     ),
@@ -60,7 +60,7 @@ MUTANTS = (
     mutant(
         "store-removed-set-has-a-gateway",
         "a drained set is reopened, and then deleted with new files",
-        "vastskyd/manager/state/stores.py",
+        "vastskyd/manager/features/objects/state.py",
         ("(settings.new or own.deleting)", "settings.new"),
         "tests/sim/test_store_safety.py::test_a_removed_set_whose_mount_is_busy_has_no_gateway",
     ),
@@ -81,7 +81,7 @@ MUTANTS = (
     mutant(
         "store-recovery-revives-a-key",
         "a disk that was offline brings a revoked key back",
-        "vastskyd/manager/rebuild/stores.py",
+        "vastskyd/manager/features/objects/recovery.py",
         ("if digest_of(gateway_key(key)) in grants)", "if True)"),
         f"{_FAILURES}::test_outdated_settings_lose_no_set_and_revive_no_key",
     ),

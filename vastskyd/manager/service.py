@@ -19,7 +19,6 @@ from vastskyd.manager.absence_events import (
     ReportedAbsences,
     report_absences,
 )
-from vastskyd.manager.backup_listing import list_backups
 from vastskyd.manager.change_queue import ChangeQueue, EndedError
 from vastskyd.manager.commands.dispatch import execute, without_effect
 from vastskyd.manager.commands.join import Issuer, join
@@ -30,6 +29,8 @@ from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.early_requests import answer_after_reports
 from vastskyd.manager.event_log import log_event
+from vastskyd.manager.features.backups.listing import list_backups
+from vastskyd.manager.features.objects.queries import query_store
 from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
@@ -44,7 +45,6 @@ from vastskyd.manager.state.free_spaces import FreeSpaces
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses, SharedStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.statistics import show_statistics
-from vastskyd.manager.store_queries import query_store
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.statistics import ShowStatistics

@@ -21,7 +21,7 @@ from tests.objects.s3.gateway import Response
 from tests.waiting import HANG_LIMIT_S, block_until
 from tools.cluster import s3_client
 from tools.cluster.checks import CheckError
-from vastskyd.manager.rules.store_certificates import internal_pair, new_ca, tls_pair
+from vastskyd.manager.features.objects.certificates import internal_pair, new_ca, tls_pair
 from vastskyd.model.cluster.object_services import GatewayKey, SpreadService, TlsIdentity
 from vastskyd.model.cluster.stores import CertificateOrder
 from vastskyd.model.errors import DeviceError, NotFoundError

@@ -4,10 +4,10 @@ import hashlib
 
 import msgspec
 
-from vastskyd.manager.commands.backup_guards import check_backups
 from vastskyd.manager.commands.join import Issuer
-from vastskyd.manager.commands.store_guards import check_stores
 from vastskyd.manager.commands.table import commands
+from vastskyd.manager.features.backups.guards import check_backups
+from vastskyd.manager.features.objects.guards import check_stores
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import (
     AddBackupTarget,

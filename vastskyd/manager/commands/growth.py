@@ -2,6 +2,7 @@
 
 import msgspec
 
+from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.rules.growth import begin_growth
 from vastskyd.manager.state.clones import check_copied, source_of
 from vastskyd.manager.state.context import PlanningContext, placement_policy
@@ -9,7 +10,6 @@ from vastskyd.manager.state.guest_disks import older_managers, rounded_size
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.new_segments import check_thin_size, place_for
 from vastskyd.manager.state.pools import check_pool_created, check_pool_size, is_growing, is_thin
-from vastskyd.manager.state.shares import is_share
 from vastskyd.model.api.requests import GrowVolume, RenameVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume, VolumeState

@@ -4,11 +4,12 @@ import msgspec
 
 from vastskyd.manager.commands.maintenance import resume_node
 from vastskyd.manager.commands.managers import cancel_change
-from vastskyd.manager.commands.store_guards import belongs_to
-from vastskyd.manager.commands.stores import stop_drain
 from vastskyd.manager.commands.uses import cancel_shared_attach
+from vastskyd.manager.features.backups.results import fail_task
+from vastskyd.manager.features.objects.commands import stop_drain
+from vastskyd.manager.features.objects.guards import belongs_to
+from vastskyd.manager.features.objects.state import store_of
 from vastskyd.manager.rules.attachment import begin_detach
-from vastskyd.manager.rules.backup_results import fail_task
 from vastskyd.manager.rules.balance import MOVING_JOBS, cancel_moves
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.disk_retirement import cancel_retirement
@@ -16,7 +17,6 @@ from vastskyd.manager.rules.growth import give_up_growth
 from vastskyd.manager.rules.scrub import cancel_scrub
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import is_growing
-from vastskyd.manager.state.stores import store_of
 from vastskyd.manager.state.uses import has_devices
 from vastskyd.model.api.requests import CancelJob, ResumeNode
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState

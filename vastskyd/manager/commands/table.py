@@ -4,7 +4,6 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from vastskyd.manager.commands import (
-    backups,
     caches,
     clones,
     copies,
@@ -21,15 +20,16 @@ from vastskyd.manager.commands import (
     nodes,
     placement,
     serving,
-    share_users,
-    shares,
     snapshots,
-    store_creation,
-    stores,
     transports,
     uses,
     volumes,
 )
+from vastskyd.manager.features.backups import commands as backups
+from vastskyd.manager.features.objects import commands as stores
+from vastskyd.manager.features.objects import creation as store_creation
+from vastskyd.manager.features.shares import commands as shares
+from vastskyd.manager.features.shares import users as share_users
 from vastskyd.manager.rules import certificates
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests

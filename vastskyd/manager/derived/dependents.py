@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 import msgspec
 
+from vastskyd.manager.features.objects.state import head_of, part_of
 from vastskyd.manager.state.cluster_state import Change, ClusterState
-from vastskyd.manager.state.stores import head_of, part_of
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.manager_records import Candidate, Retired

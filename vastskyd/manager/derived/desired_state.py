@@ -2,18 +2,18 @@
 
 from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.derived.uses import user_specs
+from vastskyd.manager.features.backups.state import has_readers
+from vastskyd.manager.features.objects.state import object_service
 from vastskyd.manager.rules.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.migration import leg_to_drop
 from vastskyd.manager.rules.redundancy import is_condemned
 from vastskyd.manager.state.access import seal
-from vastskyd.manager.state.backups import has_readers
 from vastskyd.manager.state.caches import is_cached, is_write_back
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.leg_status import has_rebooted, is_readable, may_have_suspects
 from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, pool_segments, previous_versions
-from vastskyd.manager.state.stores import object_service
 from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
 from vastskyd.model.cluster.layouts import LAYOUTS

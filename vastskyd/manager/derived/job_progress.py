@@ -9,26 +9,26 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.manager.derived.backup_progress import missing_head, queue_note, run_progress
 from vastskyd.manager.derived.uses import shared_job_progress
+from vastskyd.manager.features.backups.progress import missing_head, queue_note, run_progress
+from vastskyd.manager.features.backups.state import JOB_KINDS
+from vastskyd.manager.features.backups.tasks import own_volume
+from vastskyd.manager.features.objects.rules import job_awaits
+from vastskyd.manager.features.objects.state import part_name, store_of
+from vastskyd.manager.features.objects.status import current_report, part_state
 from vastskyd.manager.rules.attachment import is_interrupted
 from vastskyd.manager.rules.attachment_states import awaited_source, fenced_legs
-from vastskyd.manager.rules.backup_tasks import own_volume
 from vastskyd.manager.rules.balance import moves_of
 from vastskyd.manager.rules.copy_changes import missing_bytes, wait_for_space
 from vastskyd.manager.rules.disk_retirement import retirement_progress
 from vastskyd.manager.rules.maintenance import maintenance_progress
 from vastskyd.manager.rules.managers import change_progress
 from vastskyd.manager.rules.scrub import scrub_progress
-from vastskyd.manager.rules.stores import job_awaits
-from vastskyd.manager.state.backups import JOB_KINDS
 from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
 from vastskyd.manager.state.marks import new_legs, targets_of
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
-from vastskyd.manager.state.store_status import current_report, part_state
-from vastskyd.manager.state.stores import part_name, store_of
 from vastskyd.manager.state.waiting import waiting_for_disks, waiting_for_nodes
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.pools import snapshot_obstacle

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Generator, Sequence
 from typing import Final
 
-from vastskyd.manager.derived import service_metrics, store_metrics
+from vastskyd.manager.derived import service_metrics
 from vastskyd.manager.derived.fault_tolerance import tolerated_failures
 from vastskyd.manager.derived.health import (
     UNREACHABLE,
@@ -21,6 +21,7 @@ from vastskyd.manager.derived.health import (
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.space import Space
 from vastskyd.manager.derived.versions import version_of
+from vastskyd.manager.features.objects import metrics as store_metrics
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.pools import missing_space, pool_report

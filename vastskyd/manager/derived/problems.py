@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 import msgspec
 
-from vastskyd.manager.derived.backup_views import backup_problems
 from vastskyd.manager.derived.health import (
     CRITICAL,
     GOOD,
@@ -13,7 +12,8 @@ from vastskyd.manager.derived.health import (
     lacks_rebuild_space,
     smart_warnings,
 )
-from vastskyd.manager.derived.store_views import store_problems
+from vastskyd.manager.features.backups.views import backup_problems
+from vastskyd.manager.features.objects.views import store_problems
 from vastskyd.manager.rules.certificates import certificate_problems
 from vastskyd.manager.rules.maintenance import maintenance_note
 from vastskyd.manager.rules.migration import outlook, volumes_without_space

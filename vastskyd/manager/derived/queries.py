@@ -3,14 +3,10 @@
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from vastskyd.manager.derived import (
-    backup_views,
-    placement_views,
-    share_views,
-    store_views,
-    views,
-    volume_views,
-)
+from vastskyd.manager.derived import placement_views, views, volume_views
+from vastskyd.manager.features.backups import views as backup_views
+from vastskyd.manager.features.objects import views as store_views
+from vastskyd.manager.features.shares import views as share_views
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.record import Record

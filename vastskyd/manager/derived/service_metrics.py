@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import Final
 
-from vastskyd.manager.derived.backup_views import backup_statuses, retained_backups
 from vastskyd.manager.derived.service_views import service_view
+from vastskyd.manager.features.backups.views import backup_statuses, retained_backups
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.views import BackupStatus, ServiceView
 from vastskyd.model.cluster.serving import ServiceState

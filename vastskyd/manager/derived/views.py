@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from operator import itemgetter
 
-from vastskyd.manager.derived.backup_views import target_notes
 from vastskyd.manager.derived.colocation import colocation_notes
 from vastskyd.manager.derived.desired_state import (
     candidate_message,
@@ -31,6 +30,7 @@ from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuil
 from vastskyd.manager.derived.space import space_notes, space_of
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_views import count_attached
+from vastskyd.manager.features.backups.views import target_notes
 from vastskyd.manager.rules.maintenance import (
     maintenance_note,
     maintenance_notes,

@@ -4,7 +4,6 @@ import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
-from vastskyd.manager.derived.backup_views import backup_statuses
 from vastskyd.manager.derived.cache_views import cache_note
 from vastskyd.manager.derived.fault_tolerance import (
     needed_legs,
@@ -14,8 +13,9 @@ from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.derived.uses import user_views
+from vastskyd.manager.features.backups.state import volumes_with_plans
+from vastskyd.manager.features.backups.views import backup_statuses
 from vastskyd.manager.rules.copy_changes import change_note
-from vastskyd.manager.state.backups import volumes_with_plans
 from vastskyd.manager.state.clones import is_on_source, is_pending, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.geometry import full_copies

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 import msgspec
 
+from vastskyd.manager.features.objects.recovery import confirmed_access, settle_stores
+from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
-from vastskyd.manager.rebuild.stores import confirmed_access, settle_stores
 from vastskyd.manager.state.cluster_state import Transaction
-from vastskyd.manager.state.shares import is_share
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import Share

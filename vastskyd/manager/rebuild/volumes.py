@@ -25,6 +25,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from vastskyd.manager.features.backups.bases import without_trusted_bases
 from vastskyd.manager.rebuild import access
 from vastskyd.manager.rebuild.attached_segments import (
     CURRENT,
@@ -43,7 +44,6 @@ from vastskyd.manager.rebuild.parity import (
 )
 from vastskyd.manager.rebuild.settings import settle_services, with_settings
 from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
-from vastskyd.manager.state.backup_bases import without_trusted_bases
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
 from vastskyd.manager.state.geometry import with_own_layout

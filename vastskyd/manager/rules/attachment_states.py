@@ -4,6 +4,8 @@ from collections.abc import Callable
 
 import msgspec
 
+from vastskyd.manager.features.backups.bases import require_full_backups
+from vastskyd.manager.features.backups.state import has_readers, readers_of
 from vastskyd.manager.rules.attachment import (
     attach_on,
     begin_detach,
@@ -16,8 +18,6 @@ from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.hand_over import continue_hand_over, fall_back, refuse_hand_over
 from vastskyd.manager.rules.maintenance import keep_in_use
 from vastskyd.manager.state.absences import is_restarting
-from vastskyd.manager.state.backup_bases import require_full_backups
-from vastskyd.manager.state.backups import has_readers, readers_of
 from vastskyd.manager.state.clones import is_on_source, source_error, source_of
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.first_reports import awaited_hosts

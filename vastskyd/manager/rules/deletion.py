@@ -1,6 +1,6 @@
 """Deletes the records of detached volumes."""
 
-from vastskyd.manager.state.backups import retain
+from vastskyd.manager.features.backups.state import retain
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.cluster.records import Severity, Volume

@@ -8,11 +8,14 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
+from vastskyd.manager.features.backups.restores import finish_restores
+from vastskyd.manager.features.backups.schedule import start_due_backups
+from vastskyd.manager.features.backups.snapshots import delete_backup_snapshots
+from vastskyd.manager.features.backups.tasks import follow_backup_tasks
+from vastskyd.manager.features.objects.rules import follow_stores
+from vastskyd.manager.features.shares.rules import attach_new_service, follow_shares
 from vastskyd.manager.rules.attachment import fail_over
 from vastskyd.manager.rules.attachment_states import follow_attachments, refuse_detaches
-from vastskyd.manager.rules.backup_schedule import start_due_backups
-from vastskyd.manager.rules.backup_snapshots import delete_backup_snapshots
-from vastskyd.manager.rules.backup_tasks import follow_backup_tasks
 from vastskyd.manager.rules.balance import balance, follow_classes
 from vastskyd.manager.rules.caches import follow_caches, restart_after_cache_loss
 from vastskyd.manager.rules.clones import follow_clones
@@ -31,12 +34,9 @@ from vastskyd.manager.rules.migration import migrate_legs
 from vastskyd.manager.rules.moves import follow_marks
 from vastskyd.manager.rules.pools import follow_pools
 from vastskyd.manager.rules.redundancy import follow_head, replace_lost_legs
-from vastskyd.manager.rules.restores import finish_restores
 from vastskyd.manager.rules.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
 from vastskyd.manager.rules.services import record_file_systems
-from vastskyd.manager.rules.shares import attach_new_service, follow_shares
 from vastskyd.manager.rules.snapshot_schedule import make_due_snapshots
-from vastskyd.manager.rules.stores import follow_stores
 from vastskyd.manager.rules.transport_changes import change_transports
 from vastskyd.manager.rules.uses import follow_shared_attach_jobs, follow_uses
 from vastskyd.manager.rules.widening import widen_volumes

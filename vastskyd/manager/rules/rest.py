@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from vastskyd.manager.rules.backup_schedule import has_backup_work
+from vastskyd.manager.features.backups.schedule import has_backup_work
 from vastskyd.manager.rules.scrub import is_scrub_due
 from vastskyd.manager.rules.snapshot_schedule import is_snapshot_due
 from vastskyd.manager.state.caches import may_cache

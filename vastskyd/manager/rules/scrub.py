@@ -8,8 +8,8 @@ from collections.abc import Collection
 
 import msgspec
 
+from vastskyd.manager.features.backups.bases import require_full_backups
 from vastskyd.manager.rules.redundancy import Rebuilds, admitted_rebuilds, disks_of
-from vastskyd.manager.state.backup_bases import require_full_backups
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.jobs import Job, JobKind

@@ -4,9 +4,9 @@ from collections.abc import Iterable
 
 import msgspec
 
-from vastskyd.manager.rules.shares import start_share_job
+from vastskyd.manager.features.shares.rules import start_share_job
+from vastskyd.manager.features.shares.state import find_share
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.shares import find_share
 from vastskyd.model.api.requests import AddShareUser, RemoveShareUser, SetSharePassword
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import Severity, Volume

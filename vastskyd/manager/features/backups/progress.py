@@ -1,13 +1,13 @@
 """Describes what the jobs that work on backup targets are doing, or waiting for."""
 
-from vastskyd.manager.rules.backup_tasks import (
+from vastskyd.manager.features.backups.state import run_status
+from vastskyd.manager.features.backups.tasks import (
     awaits_hosts,
     blocker,
     own_volume,
     possible_heads,
     rival_on,
 )
-from vastskyd.manager.state.backups import run_status
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pool_growth import stall_note
 from vastskyd.manager.state.pools import pool_report

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from typing import Final
 
+from vastskyd.manager.features.objects.state import Store, head_of, put_settings
+from vastskyd.manager.features.objects.status import is_level_2
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.store_status import is_level_2
-from vastskyd.manager.state.stores import Store, head_of, put_settings
 from vastskyd.model.cluster.object_services import OBJECTS_USER
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.stores import CertificateOrder, KeyPair

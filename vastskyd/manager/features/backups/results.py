@@ -5,17 +5,15 @@ from functools import partial
 
 import msgspec
 
-from vastskyd.manager.rules.backup_findings import (
+from vastskyd.manager.features.backups.findings import (
     ERROR_LENGTH_MAX,
     checked_repositories,
     record_catalog,
     record_check,
     record_contents,
 )
-from vastskyd.manager.rules.releases import older_release
-from vastskyd.manager.rules.restores import create_restored_volume
-from vastskyd.manager.state.backup_times import DAY_S, next_time_s
-from vastskyd.manager.state.backups import (
+from vastskyd.manager.features.backups.restores import create_restored_volume
+from vastskyd.manager.features.backups.state import (
     change_results,
     names_of,
     pending_restore,
@@ -24,6 +22,8 @@ from vastskyd.manager.state.backups import (
     results_of,
     start_task,
 )
+from vastskyd.manager.features.backups.times import DAY_S, next_time_s
+from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.backups import (
     NAMES_MAX,

@@ -1,11 +1,11 @@
 """Drives the jobs that start, change and delete shares."""
 
+from vastskyd.manager.features.objects.state import part_of
+from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.rules.attachment import attach_on
 from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import is_stopped, service_report, service_state
-from vastskyd.manager.state.shares import is_share
-from vastskyd.manager.state.stores import part_of
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import ServiceState

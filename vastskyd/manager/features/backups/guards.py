@@ -1,7 +1,7 @@
 """Refuses the requests that would disturb a backup or a restore."""
 
+from vastskyd.manager.features.backups.state import JOB_KINDS, knows_backups, tasks_of
 from vastskyd.manager.rules.releases import older_release
-from vastskyd.manager.state.backups import JOB_KINDS, knows_backups, tasks_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import (
     ChangeRequest,

@@ -4,13 +4,13 @@ from collections import Counter
 
 import msgspec
 
-from vastskyd.manager.rules.backup_results import record_failure
-from vastskyd.manager.rules.backup_snapshots import has_backup_devices_in_use, start_backup
+from vastskyd.manager.features.backups.results import record_failure
+from vastskyd.manager.features.backups.snapshots import has_backup_devices_in_use, start_backup
+from vastskyd.manager.features.backups.state import backup_in_progress, put_plan
+from vastskyd.manager.features.backups.times import is_ahead, is_due, next_time_s
+from vastskyd.manager.features.objects.state import part_of
 from vastskyd.manager.rules.detached_repair import RepairCheck
-from vastskyd.manager.state.backup_times import is_ahead, is_due, next_time_s
-from vastskyd.manager.state.backups import backup_in_progress, put_plan
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.stores import part_of
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Operation
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError

@@ -7,9 +7,9 @@ from itertools import count
 import msgspec
 
 from vastskyd.manager.commands.service_checks import check_service_heads, checked_address
-from vastskyd.manager.commands.share_heads import choose_heads
+from vastskyd.manager.commands.service_heads import choose_heads
 from vastskyd.manager.commands.volumes import attach_volume, create_volume
-from vastskyd.manager.rules.store_certificates import (
+from vastskyd.manager.features.objects.certificates import (
     bucket_names,
     internal_pair,
     new_ca,
@@ -17,9 +17,15 @@ from vastskyd.manager.rules.store_certificates import (
     tls_names,
     tls_pair,
 )
-from vastskyd.manager.rules.stores import start_store_job
+from vastskyd.manager.features.objects.rules import start_store_job
+from vastskyd.manager.features.objects.state import (
+    Store,
+    all_stores,
+    find_store,
+    part_of,
+    put_settings,
+)
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.stores import Store, all_stores, find_store, part_of, put_settings
 from vastskyd.model.api import requests
 from vastskyd.model.cluster import store_checks
 from vastskyd.model.cluster.jobs import Job

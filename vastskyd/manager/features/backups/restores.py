@@ -6,12 +6,12 @@ complete, the volume appears as `creating`, commands refuse it, and its device h
 
 import msgspec
 
+from vastskyd.manager.features.backups.state import tasks_of, usable_heads
 from vastskyd.manager.rules.attachment import begin_detach, fence_dead_head
 from vastskyd.manager.rules.copy_changes import described
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.pools import new_pool
 from vastskyd.manager.rules.releases import check_reported
-from vastskyd.manager.state.backups import tasks_of, usable_heads
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.encryption import older_nodes

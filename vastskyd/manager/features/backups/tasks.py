@@ -8,14 +8,15 @@ other tasks. Opening a target is short, and does not wait for other tasks.
 
 import msgspec
 
-from vastskyd.manager.rules.attachment import begin_attachment, is_interrupted
-from vastskyd.manager.rules.backup_results import CHECKS, fail_task, record_result, release_source
-from vastskyd.manager.rules.backup_snapshots import no_base, older_head
-from vastskyd.manager.rules.detached_repair import RepairCheck
-from vastskyd.manager.state.absences import awaits_storage_host
-from vastskyd.manager.state.backup_bases import is_incremental, legs_mark
-from vastskyd.manager.state.backup_times import lag_s
-from vastskyd.manager.state.backups import (
+from vastskyd.manager.features.backups.bases import is_incremental, legs_mark
+from vastskyd.manager.features.backups.results import (
+    CHECKS,
+    fail_task,
+    record_result,
+    release_source,
+)
+from vastskyd.manager.features.backups.snapshots import no_base, older_head
+from vastskyd.manager.features.backups.state import (
     RESTORE_STEPS,
     knows_backups,
     may_share_repository,
@@ -29,11 +30,15 @@ from vastskyd.manager.state.backups import (
     unprotected_successor,
     usable_heads,
 )
+from vastskyd.manager.features.backups.times import lag_s
+from vastskyd.manager.features.objects.state import store_of
+from vastskyd.manager.rules.attachment import begin_attachment, is_interrupted
+from vastskyd.manager.rules.detached_repair import RepairCheck
+from vastskyd.manager.state.absences import awaits_storage_host
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import has_metadata, pool_report
-from vastskyd.manager.state.stores import store_of
 from vastskyd.model.cluster.backups import (
     BackupRun,
     BackupSource,

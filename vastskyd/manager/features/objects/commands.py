@@ -1,33 +1,28 @@
-"""Changes and deletes object stores. Their jobs are driven by manager/rules/stores.py."""
+"""Changes and deletes object stores. Their jobs are driven by rules.py."""
 
 import math
 
 import msgspec
 
-from vastskyd.manager.commands.backup_guards import check_not_backed_up
 from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.commands.service_checks import check_networks, checked_address
-from vastskyd.manager.commands.store_creation import (
+from vastskyd.manager.features.backups.guards import check_not_backed_up
+from vastskyd.manager.features.objects.certificates import bucket_names, renew_certificate
+from vastskyd.manager.features.objects.creation import (
     changeable_store,
     check_locations,
     check_not_releasing,
     checked_url,
 )
-from vastskyd.manager.commands.store_guards import check_adopted
-from vastskyd.manager.rules.deletion import check_no_clones
-from vastskyd.manager.rules.releases import older_release
-from vastskyd.manager.rules.store_certificates import bucket_names, renew_certificate
-from vastskyd.manager.rules.store_removal import (
+from vastskyd.manager.features.objects.guards import check_adopted
+from vastskyd.manager.features.objects.removal import (
     begin_deletion,
     begin_release,
     begin_set_deletion,
     drain_job,
 )
-from vastskyd.manager.rules.stores import start_revocation, start_store_job
-from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.services import is_stopped
-from vastskyd.manager.state.store_status import is_level_2
-from vastskyd.manager.state.stores import (
+from vastskyd.manager.features.objects.rules import start_revocation, start_store_job
+from vastskyd.manager.features.objects.state import (
     Store,
     find_store,
     head_of,
@@ -35,6 +30,11 @@ from vastskyd.manager.state.stores import (
     put_settings,
     writable_locations,
 )
+from vastskyd.manager.features.objects.status import is_level_2
+from vastskyd.manager.rules.deletion import check_no_clones
+from vastskyd.manager.rules.releases import older_release
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.services import is_stopped
 from vastskyd.model.api import requests
 from vastskyd.model.cluster import store_checks
 from vastskyd.model.cluster.jobs import Job, JobKind

@@ -1,5 +1,13 @@
 """Derives the state of an object store from what its heads report."""
 
+from vastskyd.manager.features.objects.state import (
+    Store,
+    head_of,
+    object_service,
+    part_name,
+    store_of,
+    writable_locations,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, volume_status
 from vastskyd.manager.state.services import (
@@ -7,14 +15,6 @@ from vastskyd.manager.state.services import (
     mount_problem,
     service_report,
     service_state,
-)
-from vastskyd.manager.state.stores import (
-    Store,
-    head_of,
-    object_service,
-    part_name,
-    store_of,
-    writable_locations,
 )
 from vastskyd.model.api.views import StoreState
 from vastskyd.model.cluster.records import Volume, VolumeState

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import msgspec
 
+from vastskyd.manager.features.objects.state import Store, gateway_key, part_of, store_with_id
 from vastskyd.manager.state.cluster_state import Transaction
-from vastskyd.manager.state.stores import Store, gateway_key, part_of, store_with_id
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.stores import StoreSet, StoreSettings

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
+from vastskyd.manager.features.objects.state import all_stores
+from vastskyd.manager.features.objects.status import store_state
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.store_status import store_state
-from vastskyd.manager.state.stores import all_stores
 from vastskyd.model.metrics import Family, Metric, Series, Steps
 
 STATE = Metric(

@@ -3,12 +3,7 @@
 from collections.abc import Iterator
 
 from vastskyd.manager.derived.health import Health, volume_health
-from vastskyd.manager.state.cluster_state import ClusterState
-from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import reachable
-from vastskyd.manager.state.services import is_stopped, service_report
-from vastskyd.manager.state.store_status import MISSING, current_report, part_state, store_state
-from vastskyd.manager.state.stores import (
+from vastskyd.manager.features.objects.state import (
     Store,
     all_stores,
     client_ports,
@@ -18,6 +13,16 @@ from vastskyd.manager.state.stores import (
     part_of,
     store_of,
 )
+from vastskyd.manager.features.objects.status import (
+    MISSING,
+    current_report,
+    part_state,
+    store_state,
+)
+from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import reachable
+from vastskyd.manager.state.services import is_stopped, service_report
 from vastskyd.model.api import views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListStores

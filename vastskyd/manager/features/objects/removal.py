@@ -6,11 +6,7 @@ because they can be outdated after a rebuild of the manager's database.
 
 import msgspec
 
-from vastskyd.manager.rules.attachment import detach
-from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
-from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.store_status import current_report
-from vastskyd.manager.state.stores import (
+from vastskyd.manager.features.objects.state import (
     Store,
     all_stores,
     head_of,
@@ -18,6 +14,10 @@ from vastskyd.manager.state.stores import (
     put_settings,
     store_with_id,
 )
+from vastskyd.manager.features.objects.status import current_report
+from vastskyd.manager.rules.attachment import detach
+from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.stores import StoreSet

@@ -4,11 +4,11 @@ import asyncio
 
 import msgspec
 
-from vastskyd.manager.derived.store_views import copy_hosts
+from vastskyd.manager.features.objects.state import Store, find_store, head_of
+from vastskyd.manager.features.objects.status import MISSING, part_state, store_state
+from vastskyd.manager.features.objects.views import copy_hosts
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_state
-from vastskyd.manager.state.store_status import MISSING, part_state, store_state
-from vastskyd.manager.state.stores import Store, find_store, head_of
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.cluster.store_checks import bucket_name

@@ -1,4 +1,4 @@
-"""Creates, changes and removes shares. Their jobs are driven by manager/rules/shares.py."""
+"""Creates, changes and removes shares. Their jobs are driven by rules.py."""
 
 import ipaddress
 from collections.abc import Iterable
@@ -13,12 +13,12 @@ from vastskyd.manager.commands.service_checks import (
     checked_address,
     checked_gateway,
 )
-from vastskyd.manager.commands.share_heads import choose_heads, with_head
+from vastskyd.manager.commands.service_heads import choose_heads, with_head
 from vastskyd.manager.commands.volumes import attach_volume, create_volume, detach_volume
+from vastskyd.manager.features.shares.rules import start_share_job
+from vastskyd.manager.features.shares.state import find_share
 from vastskyd.manager.rules.deletion import check_no_clones
-from vastskyd.manager.rules.shares import start_share_job
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.shares import find_share
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import NfsAccess
 from vastskyd.model.cluster.jobs import Job, JobKind

@@ -1,9 +1,9 @@
 """Builds the views of shares."""
 
 from vastskyd.manager.derived.health import volume_health
+from vastskyd.manager.features.shares.state import find_share, is_share
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report, service_state
-from vastskyd.manager.state.shares import find_share, is_share
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListShares
 from vastskyd.model.api.views import NfsAccess, ShareList, ShareUserView, ShareView

@@ -8,15 +8,15 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from vastskyd.manager.rules.pools import with_pool, with_step, without_device
-from vastskyd.manager.rules.releases import check_pools
-from vastskyd.manager.state.backups import (
+from vastskyd.manager.features.backups.state import (
     knows_backups,
     put_plan,
     run_status,
     start_task,
     tasks_of,
 )
+from vastskyd.manager.rules.pools import with_pool, with_step, without_device
+from vastskyd.manager.rules.releases import check_pools
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted

@@ -4,9 +4,8 @@ from collections.abc import Iterator
 
 import msgspec
 
-from vastskyd.manager.state.backup_bases import full_every_s, is_incremental
-from vastskyd.manager.state.backup_times import is_late, next_attempt_s
-from vastskyd.manager.state.backups import (
+from vastskyd.manager.features.backups.bases import full_every_s, is_incremental
+from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
     names_of,
@@ -14,6 +13,7 @@ from vastskyd.manager.state.backups import (
     unprotected_successor,
     volumes_with_plans,
 )
+from vastskyd.manager.features.backups.times import is_late, next_attempt_s
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListBackupTargets

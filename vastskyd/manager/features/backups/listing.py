@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from vastskyd.manager.state.backups import find_target, results_of, usable_heads
+from vastskyd.manager.features.backups.state import find_target, results_of, usable_heads
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.paging import check_limit
 from vastskyd.model.api.requests import ListBackups

@@ -4,20 +4,9 @@ The index starts first. A new set gets files only when every running gateway kno
 examine all stores in each pass, because one volume's report can change another's record.
 """
 
-from vastskyd.manager.rules.store_certificates import renew_certificate
-from vastskyd.manager.rules.store_removal import begin_release, follow_removals
-from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import assembly_progress, volume_status
-from vastskyd.manager.state.services import is_stopped, service_report
-from vastskyd.manager.state.store_status import (
-    awaited_volumes,
-    current_report,
-    is_assembling,
-    is_configured,
-    part_state,
-    unrevoked_volumes,
-)
-from vastskyd.manager.state.stores import (
+from vastskyd.manager.features.objects.certificates import renew_certificate
+from vastskyd.manager.features.objects.removal import begin_release, follow_removals
+from vastskyd.manager.features.objects.state import (
     Store,
     all_stores,
     head_of,
@@ -26,6 +15,17 @@ from vastskyd.manager.state.stores import (
     put_settings,
     store_of,
 )
+from vastskyd.manager.features.objects.status import (
+    awaited_volumes,
+    current_report,
+    is_assembling,
+    is_configured,
+    part_state,
+    unrevoked_volumes,
+)
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import assembly_progress, volume_status
+from vastskyd.manager.state.services import is_stopped, service_report
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import ServiceState

@@ -8,8 +8,8 @@ import zlib
 
 import msgspec
 
-from vastskyd.manager.state.backup_times import DAY_S
-from vastskyd.manager.state.backups import tasks_of
+from vastskyd.manager.features.backups.state import tasks_of
+from vastskyd.manager.features.backups.times import DAY_S
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.backups import BackupPlan
 from vastskyd.model.cluster.records import LegState, Segment, Volume

@@ -7,10 +7,8 @@ import msgspec
 
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
 from vastskyd.manager.commands.snapshots import check_space
-from vastskyd.manager.rules.backup_snapshots import no_base, older_head, start_backup
-from vastskyd.manager.rules.releases import older_release
-from vastskyd.manager.state.backup_times import DAY_S, find_zone, first_time_s, next_time_s
-from vastskyd.manager.state.backups import (
+from vastskyd.manager.features.backups.snapshots import no_base, older_head, start_backup
+from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
     find_target,
@@ -25,6 +23,8 @@ from vastskyd.manager.state.backups import (
     usable_heads,
     volumes_with_plans,
 )
+from vastskyd.manager.features.backups.times import DAY_S, find_zone, first_time_s, next_time_s
+from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.model.api import requests

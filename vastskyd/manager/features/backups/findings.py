@@ -3,7 +3,7 @@
 import math
 from functools import partial
 
-from vastskyd.manager.state.backups import (
+from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
     change_results,

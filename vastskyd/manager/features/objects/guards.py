@@ -1,7 +1,7 @@
 """Refuses the volume requests that would damage an object store."""
 
+from vastskyd.manager.features.objects.state import Store, store_of
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.stores import Store, store_of
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError
