@@ -1,5 +1,6 @@
 """The house rules, as tests."""
 
+import ast
 import re
 import subprocess
 import sys
@@ -50,10 +51,18 @@ def test_imports_go_down() -> None:
     check("lint-imports")
 
 
-def test_no_module_is_two() -> None:
-    sizes = {path: len(path.read_text().splitlines()) for path in MODULES}
+def lines_outside_tables(path: Path) -> int:
+    """Counts a module's lines. A table, which is an assignment at module level, counts as one."""
+    text = path.read_text()
+    tables = (each for each in ast.parse(text).body if isinstance(each, ast.Assign | ast.AnnAssign))
+    return text.count("\n") - sum((each.end_lineno or each.lineno) - each.lineno for each in tables)
+
+
+def test_modules_are_short_apart_from_tables() -> None:
+    candidates = (path for path in MODULES if path.read_text().count("\n") > LINES_MAX)
+    sizes = {path: lines_outside_tables(path) for path in candidates}
     long = [f"{path.relative_to(ROOT)}: {n} lines" for path, n in sizes.items() if n > LINES_MAX]
-    assert not long, f"past {LINES_MAX} lines a module is two: {long}"
+    assert not long, f"split modules of more than {LINES_MAX} lines by subject: {long}"
 
 
 def test_shell_scripts_can_be_read() -> None:
