@@ -1,6 +1,9 @@
 """Every change request has exactly one command, and the table has no others."""
 
+from collections import Counter
+
 from vastskyd.manager.commands.table import commands
+from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.simulator.cluster import OpenIssuer
 
@@ -12,4 +15,5 @@ def leaves(base: type) -> set[type]:
 
 
 def test_every_change_request_has_a_command() -> None:
-    assert set(commands(OpenIssuer())) == leaves(ChangeRequest)
+    tables = (commands(OpenIssuer()), *(each.commands for each in EXTENSIONS))
+    assert Counter(each for table in tables for each in table) == Counter(leaves(ChangeRequest))

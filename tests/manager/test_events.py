@@ -67,9 +67,10 @@ STATES = {
 
 def made() -> Iterator[tuple[str, str]]:
     """Yields the kinds and severities in the calls that make problems."""
-    derived = ("derived/problems.py", "features/backups/views.py", "features/objects/views.py")
-    for name in (*derived, "record_store.py", "recovery_mode.py"):
-        for node in ast.walk(ast.parse((TOP / "vastskyd/manager" / name).read_text())):
+    manager = TOP / "vastskyd/manager"
+    views = (str(each.relative_to(manager)) for each in manager.glob("features/*/views.py"))
+    for name in (*views, "derived/problems.py", "record_store.py", "recovery_mode.py"):
+        for node in ast.walk(ast.parse((manager / name).read_text())):
             match node:
                 case ast.Call(
                     func=ast.Name(id="Problem" | "problem") | ast.Attribute(attr="Problem"),

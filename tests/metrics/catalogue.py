@@ -1,9 +1,11 @@
 """All metrics that vastskyd has, by the hosts that serve them."""
 
 from vastskyd.manager.derived import metrics as cluster_metrics
+from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.metrics import collector
 from vastskyd.node import gateway_metrics, local_metrics, metrics_source
 
+OF_FEATURES = [metric for each in EXTENSIONS for some in each.metrics.values() for metric in some]
 BY_HOST = {
     "each host": (
         local_metrics.BUILD, local_metrics.CONNECTED, local_metrics.PROBLEMS, collector.SCRAPE,
@@ -15,7 +17,7 @@ BY_HOST = {
         *local_metrics.DISK_IO,
     ),
     "the manager": (
-        metrics_source.RECOVERY, *cluster_metrics.METRICS,
+        metrics_source.RECOVERY, *cluster_metrics.METRICS, *OF_FEATURES,
     ),
 }  # fmt: skip
 METRICS = {metric.name: metric for metrics in BY_HOST.values() for metric in metrics}

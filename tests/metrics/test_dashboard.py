@@ -8,10 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.metrics.catalogue import METRICS
+from tests.metrics.catalogue import METRICS, OF_FEATURES
 from tests.metrics.recording import RULES, promtool
 from vastskyd.manager.derived import service_metrics
-from vastskyd.manager.features.objects import metrics as store_metrics
 from vastskyd.node import gateway_metrics
 
 DASHBOARD = json.loads(RULES.with_name("dashboard.json").read_text())
@@ -53,8 +52,8 @@ def test_metrics_and_their_labels_exist(text: str) -> None:
 
 def test_services_backups_and_stores_have_panels() -> None:
     shown = {name for query in queries() for name in re.findall(r"vastsky_\w+", query)}
-    modules = (service_metrics, store_metrics, gateway_metrics)
-    assert shown >= {metric.name for module in modules for metric in module.METRICS}
+    metrics = (*service_metrics.METRICS, *OF_FEATURES, *gateway_metrics.METRICS)
+    assert shown >= {metric.name for metric in metrics}
 
 
 def test_variables_name_metrics_that_exist() -> None:

@@ -188,7 +188,7 @@ def test_a_rebuild_drops_auto_legs_of_a_mirror() -> None:
         await cluster.create("v")
         volume = cluster.state_of("v")
         stale = msgspec.structs.replace(volume, auto_legs=True)
-        assert not with_settings(volume, stale, (), None, has_missing_disk=True)[0].auto_legs
+        assert not with_settings(volume, stale, (), None, (), has_missing_disk=True)[0].auto_legs
 
     simulate(body, parity_cluster)
 

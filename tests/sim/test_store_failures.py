@@ -22,8 +22,8 @@ from tests.sim.stores import (
     store_view,
     until_state,
 )
+from vastskyd.manager.features.objects import recovery as store_recovery
 from vastskyd.manager.features.objects.recovery import confirmed_access
-from vastskyd.manager.rebuild import settings as rebuild_settings
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests
@@ -307,7 +307,7 @@ def test_outdated_settings_lose_no_set_and_revive_no_key() -> None:
         await cluster.do(new_set(head="n1", standby=()))
         await asyncio.sleep(RECORDED_S)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(rebuild_settings, "confirmed_access", with_store(outdated))
+            patch.setattr(store_recovery, "confirmed_access", with_store(outdated))
             await lose(cluster)
             notes = " ".join((await recover(cluster)).notes)
         assert "lacked set 2" in notes

@@ -67,7 +67,7 @@ MUTANTS = (
     mutant(
         "store-gateways-miss-a-failover",
         "gateways keep the former head of a set",
-        "vastskyd/manager/derived/dependents.py",
+        "vastskyd/manager/features/objects/state.py",
         ("record.store, head_of(record))", "record.store)"),
         f"{_FAILURES}::test_a_head_without_disks_learns_that_a_set_has_moved",
     ),

@@ -10,6 +10,7 @@ import logging
 
 import msgspec
 
+from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
 from vastskyd.manager.state.access import access_of
@@ -160,6 +161,7 @@ class RecoveryMode:
                 new_token=self._clock.new_token,
                 before=self._before,
                 access=self._access,
+                extensions=EXTENSIONS,
             )
         )
         return msgspec.structs.replace(

@@ -29,8 +29,7 @@ from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.early_requests import answer_after_reports
 from vastskyd.manager.event_log import log_event
-from vastskyd.manager.features.backups.listing import list_backups
-from vastskyd.manager.features.objects.queries import query_store
+from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES
 from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
@@ -353,6 +352,7 @@ class Manager:
             monotonic_s=self._clock.monotonic_s(),
             new_token=self._clock.new_token,
             certify=certify,
+            extensions=EXTENSIONS,
             job_timers=self._job_timers,
             condition_timers=self._condition_timers,
             answered=self._probes.answered,
@@ -520,8 +520,11 @@ class Manager:
     async def _answer(self, request: Record) -> Record:
         if isinstance(request, requests.ChangeRequest):
             return await self._execute_change(request)
-        if query := QUERIES.get(type(request)):
-            return query(self._context(), request)
+        for queries in (QUERIES, *(each.queries for each in EXTENSIONS)):
+            if query := queries.get(type(request)):
+                return query(self._context(), request)
+        if head_query := HEAD_QUERIES.get(type(request)):
+            return await head_query(self._context, self._peers, request)
         match request:
             case requests.ShowStatus():
                 return self._store.with_error(views.show_status(self._context(), request))
@@ -529,10 +532,6 @@ class Manager:
                 return await self._watch_job(request)
             case requests.ShowRevision():
                 return await self._watch_revision(request)
-            case requests.ListBackups():
-                return await list_backups(self._context, self._peers, request)
-            case requests.LocateObject() | requests.ShowStoreStatistics():
-                return await query_store(self._context(), self._peers, request)
             case ShowStatistics():
                 return await show_statistics(self._state, self._peers, request)
         raise InvalidError(f"the manager does not handle {peer_requests.method_of(type(request))}")

@@ -6,8 +6,6 @@ import msgspec
 
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.commands.table import commands
-from vastskyd.manager.features.backups.guards import check_backups
-from vastskyd.manager.features.objects.guards import check_stores
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import (
     AddBackupTarget,
@@ -63,11 +61,12 @@ def without_effect(answer: Record) -> Record:
 
 
 def _run(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Record:
-    command = commands(issuer).get(type(request))
+    tables = (commands(issuer), *(each.commands for each in context.extensions))
+    command = next((table[type(request)] for table in tables if type(request) in table), None)
     if command is None:
         raise InvalidError(f"the manager does not handle {method_of(type(request))}")
-    check_backups(context, request)
-    check_stores(context, request)
+    for extension in context.extensions:
+        extension.check_request(context, request)
     result = command(context, request)
     return JobStarted(job=result) if isinstance(result, Job) else result or Done()
 

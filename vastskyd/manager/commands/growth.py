@@ -2,7 +2,6 @@
 
 import msgspec
 
-from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.rules.growth import begin_growth
 from vastskyd.manager.state.clones import check_copied, source_of
 from vastskyd.manager.state.context import PlanningContext, placement_policy
@@ -14,7 +13,6 @@ from vastskyd.model.api.requests import GrowVolume, RenameVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume, VolumeState
 from vastskyd.model.cluster.serving import mount_point
-from vastskyd.model.cluster.shares import share_name
 from vastskyd.model.errors import ConflictError, ExistsError
 from vastskyd.model.ids import volume_name
 from vastskyd.model.state.reported_state import VolumeCondition
@@ -103,8 +101,6 @@ def rename_volume(context: PlanningContext, request: RenameVolume) -> None:
             f"there is a volume {name} already",
             hint=f"use another name; `vastskyctl volume show {name}` shows the existing volume",
         )
-    if is_share(volume):
-        share_name(name)
     if volume.serving is not None and volume.serving.units:
         raise ConflictError(
             f"{', '.join(volume.serving.units)} expects volume {volume.name} at"

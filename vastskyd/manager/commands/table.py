@@ -25,11 +25,6 @@ from vastskyd.manager.commands import (
     uses,
     volumes,
 )
-from vastskyd.manager.features.backups import commands as backups
-from vastskyd.manager.features.objects import commands as stores
-from vastskyd.manager.features.objects import creation as store_creation
-from vastskyd.manager.features.shares import commands as shares
-from vastskyd.manager.features.shares import users as share_users
 from vastskyd.manager.rules import certificates
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
@@ -64,26 +59,6 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.ServeVolume: serving.serve_volume,
         requests.ServeMount: mounts.serve_mount,
         requests.StopServing: serving.stop_serving,
-        # Shares
-        requests.CreateShare: shares.create_share,
-        requests.ShareVolume: shares.share_volume,
-        requests.SetShare: shares.set_share,
-        requests.UnshareVolume: shares.unshare_volume,
-        requests.DeleteShare: shares.delete_share,
-        requests.AddShareUser: share_users.add_user,
-        requests.SetSharePassword: share_users.set_password,
-        requests.RemoveShareUser: share_users.remove_user,
-        # Object stores
-        requests.CreateStore: store_creation.create_store,
-        requests.AdoptStore: store_creation.adopt_store,
-        requests.SetStore: stores.set_store,
-        requests.DeleteStore: stores.delete_store,
-        requests.AddStoreKey: stores.add_key,
-        requests.RemoveStoreKey: stores.remove_key,
-        requests.AddStoreSet: store_creation.add_set,
-        requests.SetStoreWeight: stores.set_weight,
-        requests.RemoveStoreSet: stores.remove_set,
-        requests.SetStoreSpread: stores.set_spread,
         # Snapshots and clones
         requests.CreateSnapshot: snapshots.create_snapshot,
         requests.DeleteSnapshot: snapshots.delete_snapshot,
@@ -92,14 +67,6 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.RollBackVolume: snapshots.roll_back_volume,
         requests.SetSnapshotSchedule: snapshots.set_snapshot_schedule,
         requests.CloneVolume: clones.clone_volume,
-        # Backups
-        requests.AddBackupTarget: backups.add_target,
-        requests.RemoveBackupTarget: backups.remove_target,
-        requests.CreateBackup: backups.create_backup,
-        requests.SetBackupSchedule: backups.set_schedule,
-        requests.VerifyBackups: backups.verify_backups,
-        requests.RestoreBackup: backups.restore_backup,
-        requests.DeleteBackup: backups.delete_backup,
         # Disks and nodes
         requests.EnrolDisk: disks.enrol_disk,
         requests.RetireDisk: disks.retire_disk,

@@ -25,7 +25,7 @@ from vastskyd.manager.commands.uses import (
     remove_users,
 )
 from vastskyd.manager.rules.attachment import attach_on, detach, is_interrupted, next_standby
-from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
+from vastskyd.manager.rules.deletion import check_deletion, check_no_clones, delete_detached
 from vastskyd.manager.rules.detached_repair import attach_for_use
 from vastskyd.manager.rules.pools import new_pool
 from vastskyd.manager.rules.releases import check_pools, check_reported, older_release
@@ -178,6 +178,7 @@ def set_standby(context: PlanningContext, request: SetStandby) -> None:
 def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
     """Deletes a detached volume and returns the completed job."""
     volume = context.records.volume(request.volume)
+    check_deletion(context, volume)
     attachment = volume.user_attachment()
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         raise BusyError(

@@ -4,7 +4,6 @@ from collections.abc import Iterable
 
 import msgspec
 
-from vastskyd.manager.features.objects.state import head_of, part_of
 from vastskyd.manager.state.cluster_state import Change, ClusterState
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
@@ -87,8 +86,6 @@ class Dependents:
                 self._add_storage_hosts(self._records.volumes[volume])
                 self.nodes |= {use.node for use in self._records.volumes[volume].uses}
             self.add_volumes(self._records.indexes.used_on.get(node, ()))
-            for store in self._records.indexes.store_parts:
-                self._add_gateways(store)
             for disk in self._records.disks_of(node):
                 self._add_volumes_on(disk)
         elif _is_in_maintenance(old) is not _is_in_maintenance(new):
@@ -119,12 +116,6 @@ class Dependents:
                 self.volumes[volume.attachment.head, volume.id] = None
             if isinstance(volume, Volume) and volume.pool is not None:
                 self.add_volumes(each.clone for each in volume.pool.clones)
-            if (
-                isinstance(volume, Volume)
-                and (part := part_of(volume))
-                and _of_part(old) != _of_part(new)
-            ):
-                self._add_gateways(part.store)
         before, after = _of_uses(old), _of_uses(new)
         self.nodes |= {node for node in {*before, *after} if before.get(node) != after.get(node)}
         if _of_volume(old) == _of_volume(new):
@@ -136,9 +127,6 @@ class Dependents:
             extents = self._records.extents
             in_work = self._records.indexes.in_work
             self.nodes |= self._hosts_of(e for e in in_work if extents[e].volume == old.id)
-
-    def _add_gateways(self, store: VolumeId) -> None:
-        self.add_volumes(sorted(self._records.indexes.store_parts.get(store, ())))
 
     def _add_storage_hosts(self, volume: Volume) -> None:
         legs = (leg.extent for segment in volume.stored_segments() for leg in segment.all_legs())
@@ -193,11 +181,6 @@ def _of_extent(record: Record | None) -> object:
         return None
     state = ExtentState.RELEASED if record.state is ExtentState.RELEASED else None
     return msgspec.structs.replace(record, state=state or ExtentState.READY)
-
-
-def _of_part(record: Record | None) -> object:
-    """Returns what the other gateways of an object store know of the volume."""
-    return (record.serving, record.store, head_of(record)) if isinstance(record, Volume) else None
 
 
 def _of_uses(record: Record | None) -> dict[NodeId, object]:

@@ -2,13 +2,12 @@
 
 from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.derived.uses import user_specs
-from vastskyd.manager.features.backups.state import has_readers
-from vastskyd.manager.features.objects.state import object_service
 from vastskyd.manager.rules.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.migration import leg_to_drop
 from vastskyd.manager.rules.redundancy import is_condemned
 from vastskyd.manager.state.access import seal
 from vastskyd.manager.state.caches import is_cached, is_write_back
+from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.leg_status import has_rebooted, is_readable, may_have_suspects
@@ -304,7 +303,7 @@ def volume_spec(
         )
         for segment in volume.active_segments()
     )
-    return VolumeSpec(
+    spec = VolumeSpec(
         id=volume.id,
         name=RESTORE_PREFIX + volume.id if volume.restoring else volume.name,
         size_bytes=volume.size_bytes,
@@ -320,10 +319,12 @@ def volume_spec(
         pool=_pool_spec(context, volume),
         for_guest=volume.for_guest,
         crypt=crypt_spec(volume),
-        objects=None if attachment.mending else object_service(context.records, volume),
         shared=volume.shared,
         users=user_specs(context, volume, head.id) if volume.uses else (),
     )
+    for extension in context.extensions:
+        spec = extension.volume_spec(context, volume, spec)
+    return spec
 
 
 def _serving(context: PlanningContext, head: Node, volume: Volume) -> Serving | None:

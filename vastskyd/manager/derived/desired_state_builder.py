@@ -63,6 +63,8 @@ class DesiredStateBuilder:
         found.everything = changes.everything
         for change in changes.records:
             found.follow(change)
+            for extension in context.extensions:
+                found.add_volumes(extension.dependents(context.records, change))
         found.add_volumes((*changes.volumes, *self._admit(context)))
         if found.everything:
             return set(context.records.nodes)

@@ -21,7 +21,6 @@ from vastskyd.manager.derived.health import (
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.space import Space
 from vastskyd.manager.derived.versions import version_of
-from vastskyd.manager.features.objects import metrics as store_metrics
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.pools import missing_space, pool_report
@@ -123,7 +122,7 @@ METRICS = (
     NODE_MAINTENANCE, NODE_EXPIRY, DISKS, DISK_STATE, DISK_SLOW,
     VOLUMES, VOLUME_HEALTH, VOLUME_SIZE, VOLUME_COPIES, VOLUME_TOLERANCE, VOLUME_ATTACHED,
     VOLUME_NO_SPACE, POOL_SIZE, POOL_USED, POOL_NO_SPACE, JOBS, JOB_DONE, JOB_SIZE, WAITING,
-    *service_metrics.METRICS, *store_metrics.METRICS,
+    *service_metrics.METRICS,
 )  # fmt: skip
 
 # Redundant volumes are included because their thin pools may be nearly full.
@@ -157,9 +156,10 @@ def cluster_metrics(look: Look) -> Steps:
     yield from _disks(look)
     yield from _volumes(look)
     yield from _jobs(look)
-    yield from service_metrics.backup_metrics(look)
     yield from service_metrics.service_metrics(look)
-    yield from store_metrics.store_metrics(look)
+    for extension in context.extensions:
+        for collect in extension.metrics:
+            yield from collect(look)
 
 
 def _nodes(context: PlanningContext) -> Steps:

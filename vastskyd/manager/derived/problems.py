@@ -12,8 +12,6 @@ from vastskyd.manager.derived.health import (
     lacks_rebuild_space,
     smart_warnings,
 )
-from vastskyd.manager.features.backups.views import backup_problems
-from vastskyd.manager.features.objects.views import store_problems
 from vastskyd.manager.rules.certificates import certificate_problems
 from vastskyd.manager.rules.maintenance import maintenance_note
 from vastskyd.manager.rules.migration import outlook, volumes_without_space
@@ -59,8 +57,8 @@ def find_problems(context: PlanningContext, healths: Healths) -> list[Problem]:
             found += _of_disk(context, disk)
     for volume_id, (health, why) in healths.items():
         found += _of_volume(context, context.records.volumes[volume_id], health, why)
-    found += store_problems(context)
-    found += backup_problems(context)
+    for extension in context.extensions:
+        found += extension.problems(context)
     if omitted_count := context.pending.omitted_count:
         message = f"{omitted_count} more volumes have not been checked yet"
         found.append(Problem(kind="volumes-pending", severity=Severity.INFO, message=message))

@@ -4,9 +4,6 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from vastskyd.manager.derived import placement_views, views, volume_views
-from vastskyd.manager.features.backups import views as backup_views
-from vastskyd.manager.features.objects import views as store_views
-from vastskyd.manager.features.shares import views as share_views
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.record import Record
@@ -16,9 +13,6 @@ QUERIES: Final[Mapping[type[Record], Callable[[PlanningContext, Any], Record]]] 
     requests.ListDisks: views.list_disks,
     requests.ListVolumes: volume_views.list_volumes,
     requests.CountVolumes: volume_views.count_volumes,
-    requests.ListShares: share_views.list_shares,
-    requests.ListStores: store_views.list_stores,
-    requests.ListBackupTargets: backup_views.list_targets,
     requests.ListJobs: views.list_jobs,
     requests.ListEvents: views.list_events,
     requests.ExplainPlacement: views.explain_placement,

@@ -1,39 +1,17 @@
-"""Derives the manager's metrics of backups, and of the services that follow volumes."""
+"""Derives the manager's metrics of the services that follow volumes."""
 
 from collections.abc import Callable
 from typing import Final
 
 from vastskyd.manager.derived.service_views import service_view
-from vastskyd.manager.features.backups.views import backup_statuses, retained_backups
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.api.views import BackupStatus, ServiceView
+from vastskyd.model.api.views import ServiceView
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.metrics import SERIES_MAX, Family, Metric, Steps
 
-_BACKUP: Final = ("volume", "volume_id", "target")
 _SERVICE: Final = ("volume", "volume_id", "kind")
 _VOLUMES_PER_STEP: Final = 1000
 
-BACKUP_SUCCESS = Metric(
-    "vastsky_backup_last_success_timestamp_seconds",
-    "The time of the contents of the last complete backup",
-    _BACKUP,
-)
-BACKUP_ADDED = Metric(
-    "vastsky_backup_added_bytes", "How much the last complete backup added to the target", _BACKUP
-)
-BACKUP_LATE = Metric("vastsky_backup_late", "Whether a scheduled backup is overdue", _BACKUP)
-BACKUP_FAILURES = Metric(
-    "vastsky_backup_failures", "The number of failed backups since the last complete one", _BACKUP
-)
-BACKUP_DAMAGED = Metric(
-    "vastsky_backup_damaged", "Whether a check has found damage on the target", _BACKUP
-)
-BACKUP_PRUNE_FAILED = Metric(
-    "vastsky_backup_prune_failed",
-    "Whether expired backups or unused data were not removed",
-    _BACKUP,
-)
 SERVICE_STATE = Metric(
     "vastsky_service_state",
     "The state of a share, an iSCSI export or mounted services; always 1",
@@ -43,40 +21,9 @@ SERVICE_CLIENTS = Metric(
     "vastsky_service_clients", "The number of connected client addresses or initiators", _SERVICE
 )
 
-METRICS = (
-    BACKUP_SUCCESS, BACKUP_ADDED, BACKUP_LATE, BACKUP_FAILURES, BACKUP_DAMAGED,
-    BACKUP_PRUNE_FAILED, SERVICE_STATE, SERVICE_CLIENTS,
-)  # fmt: skip
+METRICS = (SERVICE_STATE, SERVICE_CLIENTS)
 
 _Labels = tuple[str, ...]
-
-
-def backup_metrics(look: Callable[[], PlanningContext]) -> Steps:
-    unhealthy, healthy = list[tuple[_Labels, BackupStatus]](), list[tuple[_Labels, BackupStatus]]()
-    context = look()
-    for volume_id in sorted(context.records.indexes.scheduled):
-        if (volume := context.records.volumes.get(volume_id)) is not None:
-            for each in backup_statuses(context, volume):
-                has_problem = each.late or each.failures or each.damage or each.prune_error
-                some = unhealthy if has_problem else healthy
-                if len(some) < SERIES_MAX:
-                    some.append(((volume.name, volume.id, each.target), each))
-        if (yield None):
-            context = look()
-    shown = (*unhealthy, *healthy)[:SERIES_MAX]
-    complete = [(labels, each) for labels, each in shown if each.last_success_s]
-    yield Family(BACKUP_SUCCESS, ((labels, each.last_success_s) for labels, each in complete))
-    yield Family(BACKUP_ADDED, ((labels, each.added_bytes) for labels, each in complete))
-    yield Family(BACKUP_LATE, ((labels, each.late) for labels, each in shown))
-    yield Family(BACKUP_FAILURES, ((labels, each.failures) for labels, each in shown))
-    targets = context.records.backup_targets.values()
-    retained = (each for target in targets for each in retained_backups(context, target))
-    damaged: dict[_Labels, bool] = {
-        (each.volume, each.volume_id, each.target): True for each in retained if each.damage
-    }
-    damaged |= {labels: bool(each.damage) for labels, each in shown}
-    yield Family(BACKUP_DAMAGED, list(damaged.items())[:SERIES_MAX])
-    yield Family(BACKUP_PRUNE_FAILED, ((labels, bool(each.prune_error)) for labels, each in shown))
 
 
 def service_metrics(look: Callable[[], PlanningContext]) -> Steps:

@@ -30,7 +30,6 @@ from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuil
 from vastskyd.manager.derived.space import space_notes, space_of
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_views import count_attached
-from vastskyd.manager.features.backups.views import target_notes
 from vastskyd.manager.rules.maintenance import (
     maintenance_note,
     maintenance_notes,
@@ -178,7 +177,7 @@ def _notes(context: PlanningContext) -> tuple[str, ...]:
         *network_notes(context),
         *unreached_notes(context),
         *maintenance_notes(context),
-        *target_notes(context),
+        *(note for each in context.extensions for note in each.notes(context)),
     )
 
 

@@ -13,8 +13,6 @@ from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.derived.uses import user_views
-from vastskyd.manager.features.backups.state import volumes_with_plans
-from vastskyd.manager.features.backups.views import backup_statuses
 from vastskyd.manager.rules.copy_changes import change_note
 from vastskyd.manager.state.clones import is_on_source, is_pending, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
@@ -74,7 +72,8 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
     labels, volumes = set(request.labels), context.records.volumes
     part = request.match.casefold()
     unwell = _unwell(context) if request.unwell else None
-    backed_up = {v.id for v in volumes_with_plans(context)} if request.with_backups else None
+    scheduled = context.records.indexes.scheduled
+    backed_up = {v for v in scheduled if volumes[v].backups} if request.with_backups else None
     by_attachment = request.attached or request.detached or request.head
     attached = _attached(context, request.head) if by_attachment else set[VolumeId]()
 
@@ -221,7 +220,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
     nowhere = attachment is None or attachment.state is AttachmentState.UNFENCED
     restoring = "it is being restored from a backup" if volume.restoring else ""
     parity_legs = LAYOUTS[volume.layout].parity_legs
-    return VolumeView(
+    view = VolumeView(
         id=volume.id,
         name=volume.name,
         size_bytes=volume.usable_bytes,
@@ -253,7 +252,6 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         space_used_bytes=0 if pool is None else pool.used_bytes,
         snapshot_every_s=0.0 if volume.schedule is None else volume.schedule.every_s,
         snapshot_keep=0 if volume.schedule is None else volume.schedule.keep,
-        backups=backup_statuses(context, volume),
         served_address="" if volume.serving is None else volume.serving.address,
         service=service_view(context, volume),
         data_legs=volume.copies - parity_legs if parity_legs else 0,
@@ -269,6 +267,9 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         clone_pending=is_pending(context, volume),
         clone_obstacle=pending_obstacle(context, volume),
     )
+    for extension in context.extensions:
+        view = extension.volume_view(context, volume, view)
+    return view
 
 
 def _raw_bytes(context: PlanningContext, volume: Volume) -> int:

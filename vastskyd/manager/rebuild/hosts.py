@@ -6,6 +6,8 @@ import msgspec
 
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.extension import Extension
 from vastskyd.model.cluster.manager_records import Access, Generation
 from vastskyd.model.cluster.network import free_export_port
 from vastskyd.model.cluster.records import (
@@ -41,6 +43,7 @@ class RebuildInput(msgspec.Struct, frozen=True):
     new_token: Callable[[int], str]
     before: ClusterState = msgspec.field(default_factory=ClusterState)
     access: Access | None = None
+    extensions: tuple[Extension[PlanningContext], ...] = ()
 
 
 class HostRecords:

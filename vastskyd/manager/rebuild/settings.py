@@ -4,20 +4,16 @@ from collections.abc import Iterator
 
 import msgspec
 
-from vastskyd.manager.features.objects.recovery import confirmed_access, settle_stores
-from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
 from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.extension import Evidence, Extension, Recovered
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Volume, VolumeState
-from vastskyd.model.cluster.serving import Share
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import VolumeSettings, settings_of
 from vastskyd.model.protocol.host_inventory import StackInventory
 
 _USES_UNKNOWN = 1000
-
-_Checked = tuple[Share, tuple[str, ...]]
-"""A share's settings, and notes for the user."""
 
 
 def with_settings(
@@ -25,9 +21,10 @@ def with_settings(
     before: Volume | None,
     found: tuple[LocatedExtent, ...],
     stack: StackInventory | None,
+    extensions: tuple[Extension[PlanningContext], ...],
     *,
     has_missing_disk: bool,
-) -> tuple[Volume, tuple[str, ...]]:
+) -> Recovered:
     """Returns the volume with the newest settings, and notes for the user. `before` is its record
     in an earlier database, which may come from an old backup. `stack` is what its head
     runs. `has_missing_disk` refers to segment 0."""
@@ -41,57 +38,11 @@ def with_settings(
     was_omitted = any(f.record.set_revision > revision for f in found if f.record.segment == 0)
     if volume.last_use:  # later uses may exist on hosts that were not found
         volume = msgspec.structs.replace(volume, last_use=volume.last_use + _USES_UNKNOWN)
-    if volume.store is not None:
-        store, notes = confirmed_access(
-            volume.store,
-            None if stack is None else stack.grants,
-            may_be_outdated=has_missing_disk or was_omitted,
-        )
-        return msgspec.structs.replace(volume, store=store), notes
-    serving = volume.serving
-    if serving is None or serving.share is None:
-        return volume, ()
-    if stack is not None and stack.share is not None:
-        share, notes = _confirmed_by_head(volume.name, serving.share, stack.share)
-    elif has_missing_disk or was_omitted:
-        share, notes = _unconfirmed(volume.name, serving.share)
-    else:
-        return volume, ()
-    serving = msgspec.structs.replace(serving, share=share)
-    return msgspec.structs.replace(volume, serving=serving), notes
-
-
-def _confirmed_by_head(name: str, found: Share, running: Share) -> _Checked:
-    """Either the disks or the head may have missed a change, so SMB access needs both."""
-    if found == running:
-        return found, ()
-    users = tuple(user for user in found.users if user in running.users)
-    notes = [
-        f"the disks and the head of share {name} have different settings; check them with"
-        f" `vastskyctl share show {name}`"
-    ]
-    if dropped := {*found.users, *running.users}.difference(users):
-        listed = sorted({f"{user.name} (uid {user.uid})" for user in dropped})
-        notes.append(
-            f"share {name} has lost the users on which they disagree: {', '.join(listed)}; add"
-            f" those that are needed with `vastskyctl share user add {name} USER`"
-        )
-    return msgspec.structs.replace(found, smb=found.smb and running.smb, users=users), (*notes,)
-
-
-def _unconfirmed(name: str, found: Share) -> _Checked:
-    """A user may have been removed since, or a password changed because it had leaked."""
-    note = (
-        f"the settings of share {name} may be outdated; check them with"
-        f" `vastskyctl share show {name}`"
-    )
-    if not (found.smb and found.users):
-        return found, (note,)
-    off = (
-        f"SMB is turned off for share {name}: repeat any recent removal of a user or change of a"
-        f" password, then run `vastskyctl share set {name} --smb`"
-    )
-    return msgspec.structs.replace(found, smb=False), (note, off)
+    evidence, notes = Evidence(before, stack, has_missing_disk or was_omitted), list[str]()
+    for extension in extensions:
+        volume, more = extension.recover_volume(volume, evidence)
+        notes += more
+    return volume, tuple(notes)
 
 
 def settle_services(records: Transaction) -> Iterator[str]:
@@ -108,10 +59,3 @@ def settle_services(records: Transaction) -> Iterator[str]:
                 f"volume {volume.name} {lost}, because volume {owners[serving.ip]}"
                 f" also has its address {serving.ip}"
             )
-        elif is_share(volume) and volume.state is VolumeState.AVAILABLE and not volume.attachment:
-            head = next(iter(volume.standby), "HEAD")
-            yield (
-                f"share {volume.name} is stopped; start it with"
-                f" `vastskyctl volume attach {volume.name} {head}`"
-            )
-    yield from settle_stores(records)

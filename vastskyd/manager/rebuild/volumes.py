@@ -25,7 +25,6 @@ from collections.abc import Mapping
 
 import msgspec
 
-from vastskyd.manager.features.backups.bases import without_trusted_bases
 from vastskyd.manager.rebuild import access
 from vastskyd.manager.rebuild.attached_segments import (
     CURRENT,
@@ -114,6 +113,8 @@ class _Rebuilding:
         for volume, found in sorted(self._inventories.volumes.items()):
             self._put_volume(volume, found)
         self._notes += settle_services(self._transaction)
+        for extension in self._source.extensions:
+            self._notes += extension.finish_recovery(self._transaction)
         self._notes += access.restore_key(self._source, self._transaction)
         self._release_unused()
         self._check_attached()
@@ -177,7 +178,6 @@ class _Rebuilding:
             attachment=attachment,
             created_s=self._source.now_s if before is None else before.created_s,
             transport=self._transport(volume) if before is None else before.transport,
-            backups=() if before is None else without_trusted_bases(before.backups),
             pool=_pool(found, segments),
             sector_bytes=newest.sector_bytes,
             key_id=max(f.record.key_id for f in found),
@@ -204,6 +204,7 @@ class _Rebuilding:
             self._source.before.volumes.get(volume.id),
             opened,
             stack,
+            self._source.extensions,
             has_missing_disk=not legs or any(self._is_unseen(leg.extent) for leg in legs),
         )
         self._notes += notes

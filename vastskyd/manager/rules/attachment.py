@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.features.backups.state import has_readers
+from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import absence_limit_s
 from vastskyd.manager.state.leg_status import has_rebooted, volume_status

@@ -4,8 +4,6 @@ from collections.abc import Callable
 
 import msgspec
 
-from vastskyd.manager.features.backups.bases import require_full_backups
-from vastskyd.manager.features.backups.state import has_readers, readers_of
 from vastskyd.manager.rules.attachment import (
     attach_on,
     begin_detach,
@@ -18,7 +16,13 @@ from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.hand_over import continue_hand_over, fall_back, refuse_hand_over
 from vastskyd.manager.rules.maintenance import keep_in_use
 from vastskyd.manager.state.absences import is_restarting
-from vastskyd.manager.state.clones import is_on_source, source_error, source_of
+from vastskyd.manager.state.clones import (
+    has_readers,
+    is_on_source,
+    readers_of,
+    source_error,
+    source_of,
+)
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.leg_status import (
@@ -217,7 +221,7 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
         return
     if attachment.forced:
         volume = _fail_unfenced_legs(context, volume, attachment)
-        volume = require_full_backups(context, volume)
+        volume = context.put_with_changed_data(volume)
     volume = _settle_doubtful_legs(context, volume)
     fenced = msgspec.structs.replace(with_boot_id(context, attachment), fences=None)
     _with_state(context, volume, fenced, AttachmentState.ATTACHING)

@@ -1,6 +1,5 @@
 """Deletes the records of detached volumes."""
 
-from vastskyd.manager.features.backups.state import retain
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.cluster.records import Severity, Volume
@@ -22,6 +21,12 @@ def delete_detached(context: PlanningContext, volume: Volume) -> None:
     ):
         context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))
     context.event(Severity.INFO, "volume-deleted", volume.id, f"volume {volume.name} is deleted")
+
+
+def check_deletion(context: PlanningContext, volume: Volume) -> None:
+    """Refuses a request to delete a volume that a feature still needs."""
+    for extension in context.extensions:
+        extension.check_deletion(context, volume)
 
 
 def check_detached(context: PlanningContext, volume: Volume, hint: str) -> None:
@@ -53,6 +58,6 @@ def drop_volume(context: PlanningContext, volume: Volume) -> None:
     for segment in volume.stored_segments():
         for leg in segment.all_legs():
             context.release_extent(leg.extent)
-    for plan in volume.backups:
-        retain(context, volume.id, plan)
+    for extension in context.extensions:
+        extension.on_deleted(context, volume)
     context.records.delete(volume)

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from vastskyd.manager.features.backups.schedule import has_backup_work
 from vastskyd.manager.rules.scrub import is_scrub_due
 from vastskyd.manager.rules.snapshot_schedule import is_snapshot_due
 from vastskyd.manager.state.caches import may_cache
@@ -77,7 +76,7 @@ class RestJudge:
             or has_clones(volume)
             or is_scrub_due(self._context, volume)
             or is_snapshot_due(self._context, volume)
-            or has_backup_work(self._context, volume)
+            or any(each.has_work(self._context, volume) for each in self._context.extensions)
             or (volume.attachment is not None and not self._is_in_use(volume, volume.attachment))
         ):
             return None

@@ -8,7 +8,6 @@ from collections.abc import Collection
 
 import msgspec
 
-from vastskyd.manager.features.backups.bases import require_full_backups
 from vastskyd.manager.rules.redundancy import Rebuilds, admitted_rebuilds, disks_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.node_status import host_error
@@ -213,7 +212,7 @@ def _follow(
         return
     status = _scrub_status(context, volume)
     if status is not None and (status.repaired_bytes or status.undecided_bytes):
-        volume = require_full_backups(context, volume)
+        volume = context.put_with_changed_data(volume)
     if status is not None and status.state is ScrubState.DONE:
         _record(context, volume, scrub, status)
     elif status is not None and status.state is ScrubState.FAILED:
@@ -341,7 +340,7 @@ def cancel_scrub(context: PlanningContext, volume: Volume, scrub: Scrub, why: st
 
 
 def _abort(context: PlanningContext, volume: Volume, scrub: Scrub, error: VastskyError) -> None:
-    volume = require_full_backups(context, volume)  # its last repairs may not have been reported
+    volume = context.put_with_changed_data(volume)  # its last repairs may not have been reported
     context.records.put(msgspec.structs.replace(volume, scrub=None, scrub_failed_s=context.wall_s))
     done = f"; {format_size(scrub.checked_bytes)} were compared" if scrub.checked_bytes else ""
     for job in context.running_jobs(JobKind.SCRUB, subject=volume.id):

@@ -21,6 +21,15 @@ def has_clones(volume: Volume) -> bool:
     return volume.pool is not None and bool(volume.pool.clones)
 
 
+def has_readers(volume: Volume) -> bool:
+    """Returns whether clones or a backup need the volume on a head, even if it is detached."""
+    return volume.backup_source is not None or has_clones(volume)
+
+
+def readers_of(volume: Volume) -> str:
+    return "its clones" if has_clones(volume) else "a backup"
+
+
 def is_on_source(context: PlanningContext, leg: Leg) -> bool:
     """Returns whether the leg is still in the thin pool of its clone's source."""
     return _source_of_leg(context, leg) is not None

@@ -7,6 +7,7 @@ import msgspec
 
 from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX, Transaction
+from vastskyd.manager.state.extension import Extension
 from vastskyd.manager.state.free_spaces import FreeSpaces, UsableSpaces, location
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
@@ -110,6 +111,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     monotonic_s: float
     new_token: Callable[[int], str]
     certify: Callable[[CertificateOrder], KeyPair] = _without_keys
+    extensions: "tuple[Extension[PlanningContext], ...]" = ()
     job_timers: dict[tuple[JobId, str], float] = {}
     condition_timers: dict[tuple[VolumeId, str], tuple[str, float]] = {}
     answered: Mapping[NodeId, float] = {}
@@ -397,6 +399,13 @@ class PlanningContext(msgspec.Struct, frozen=True):
         changed = msgspec.structs.replace(volume, **{field: segments})
         self.records.put(changed)
         return changed
+
+    def put_with_changed_data(self, volume: Volume) -> Volume:
+        """Stores and returns a volume whose data may have changed without a write."""
+        self.records.put(volume)
+        for extension in self.extensions:
+            extension.on_data_changed(self, self.records.volumes[volume.id])
+        return self.records.volumes[volume.id]
 
     def node_of(self, extent: ExtentId) -> NodeId | None:
         disk = self.records.disk_of(extent)

@@ -11,6 +11,7 @@ import msgspec
 from vastskyd.manager.features.backups.state import tasks_of
 from vastskyd.manager.features.backups.times import DAY_S
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.extension import Evidence, Recovered
 from vastskyd.model.cluster.backups import BackupPlan
 from vastskyd.model.cluster.records import LegState, Segment, Volume
 
@@ -34,15 +35,20 @@ def is_incremental(volume: Volume, plan: BackupPlan, wall_s: float) -> bool:
     return plan.legs == legs_mark(volume.segments[: int(plan.legs.split()[0])])
 
 
-def without_trusted_bases(plans: tuple[BackupPlan, ...]) -> tuple[BackupPlan, ...]:
+def _without_trusted_bases(plans: tuple[BackupPlan, ...]) -> tuple[BackupPlan, ...]:
     return tuple(msgspec.structs.replace(plan, legs="") for plan in plans)
 
 
-def require_full_backups(context: PlanningContext, volume: Volume) -> Volume:
+def require_full_backups(context: PlanningContext, volume: Volume) -> None:
     """Makes the next backup to each target read all data, also after one that is running. The
-    bases are kept for comparisons. Stores and returns the volume."""
+    bases are kept for comparisons."""
     for task in tasks_of(context, volume.id):
         context.records.put(msgspec.structs.replace(task, legs=""))
-    volume = msgspec.structs.replace(volume, backups=without_trusted_bases(volume.backups))
+    volume = msgspec.structs.replace(volume, backups=_without_trusted_bases(volume.backups))
     context.records.put(volume)
-    return volume
+
+
+def recover_plans(volume: Volume, evidence: Evidence) -> Recovered:
+    """Takes the plans from the earlier record, because disks do not store them."""
+    plans = () if evidence.before is None else _without_trusted_bases(evidence.before.backups)
+    return msgspec.structs.replace(volume, backups=plans), ()

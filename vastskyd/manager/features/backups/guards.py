@@ -5,8 +5,6 @@ from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import (
     ChangeRequest,
-    DeleteShare,
-    DeleteVolume,
     SetManagers,
     VerifyBackups,
 )
@@ -23,8 +21,6 @@ def check_backups(context: PlanningContext, request: ChangeRequest) -> None:
     volume = context.records.volumes.get(VolumeId(text)) or context.records.volume_named(text)
     if volume is not None and volume.restoring:
         raise _being_restored(context, volume)
-    if volume is not None and isinstance(request, DeleteVolume | DeleteShare):
-        check_not_backed_up(context, volume)
 
 
 def _being_restored(context: PlanningContext, volume: Volume) -> ConflictError:
@@ -41,7 +37,7 @@ def _being_restored(context: PlanningContext, volume: Volume) -> ConflictError:
 
 
 def check_not_backed_up(context: PlanningContext, volume: Volume) -> None:
-    """A manual backup may be meant as the last one. A scheduled one ends with its volume."""
+    """Raises BusyError during a manual backup, which may be meant as the volume's last one."""
     for task in tasks_of(context, volume.id):
         if task.work.operation is Operation.BACK_UP and task.work.keep is None:
             raise BusyError(

@@ -34,15 +34,6 @@ RESTORE_STEPS = (Operation.FIND, Operation.RESTORE)
 _RETAINED_TEXT_MAX = 300
 
 
-def has_readers(volume: Volume) -> bool:
-    """Returns whether clones or a backup need the volume on a head, even if it is detached."""
-    return volume.backup_source is not None or has_clones(volume)
-
-
-def readers_of(volume: Volume) -> str:
-    return "its clones" if has_clones(volume) else "a backup"
-
-
 def plan_of(volume: Volume, target: str) -> BackupPlan | None:
     return next((plan for plan in volume.backups if plan.target == target), None)
 
@@ -79,6 +70,11 @@ def retain(context: PlanningContext, volume: VolumeId, plan: BackupPlan) -> None
     if len(retained) > REPOSITORIES_MAX:
         retained.remove(min(retained, key=lambda each: bool(each.results.damage)))
     context.records.put(msgspec.structs.replace(target, retained=tuple(retained)))
+
+
+def retain_plans(context: PlanningContext, volume: Volume) -> None:
+    for plan in volume.backups:
+        retain(context, volume.id, plan)
 
 
 def results_of(context: PlanningContext, volume_id: str, target: str) -> BackupPlan:
@@ -252,3 +248,12 @@ def find_target(context: PlanningContext, name: str) -> BackupTarget:
     if target is None:
         raise NotFoundError(f"there is no backup target {name[:100]}", hint=known)
     return target
+
+
+def has_readers(volume: Volume) -> bool:
+    """Returns whether clones or a backup need the volume on a head, even if it is detached."""
+    return volume.backup_source is not None or has_clones(volume)
+
+
+def readers_of(volume: Volume) -> str:
+    return "its clones" if has_clones(volume) else "a backup"

@@ -24,6 +24,7 @@ from vastskyd.model.api.views import (
     Problem,
     RetainedBackupsView,
     SubjectType,
+    VolumeView,
 )
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, BackupTarget, lost_head_note
 from vastskyd.model.cluster.records import Severity, Volume
@@ -82,6 +83,10 @@ def target_notes(context: PlanningContext) -> Iterator[str]:
     for target in context.records.backup_targets.values():
         if target.access.url.startswith("/") and target.head not in context.records.nodes:
             yield lost_head_note(target.name, target.access.url)
+
+
+def with_backups(context: PlanningContext, volume: Volume, view: VolumeView) -> VolumeView:
+    return msgspec.structs.replace(view, backups=backup_statuses(context, volume))
 
 
 def backup_statuses(context: PlanningContext, volume: Volume) -> tuple[BackupStatus, ...]:

@@ -6,7 +6,6 @@ import msgspec
 
 from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.commands.service_checks import check_networks, checked_address
-from vastskyd.manager.features.backups.guards import check_not_backed_up
 from vastskyd.manager.features.objects.certificates import bucket_names, renew_certificate
 from vastskyd.manager.features.objects.creation import (
     changeable_store,
@@ -31,7 +30,7 @@ from vastskyd.manager.features.objects.state import (
     writable_locations,
 )
 from vastskyd.manager.features.objects.status import is_level_2
-from vastskyd.manager.rules.deletion import check_no_clones
+from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
 from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import is_stopped
@@ -114,7 +113,7 @@ def delete_store(context: PlanningContext, request: requests.DeleteStore) -> Job
     volumes = store.volumes(context.records)
     for volume in volumes:
         check_no_clones(context, volume)
-        check_not_backed_up(context, volume)
+        check_deletion(context, volume)
         _check_reachable(context, store, volume)
     put_settings(context, store, deleting=True)
     for volume in volumes:
@@ -245,7 +244,7 @@ def remove_set(context: PlanningContext, request: requests.RemoveStoreSet) -> Jo
     volume = context.records.volumes.get(old.volume)
     if volume is not None:
         check_no_clones(context, volume)
-        check_not_backed_up(context, volume)
+        check_deletion(context, volume)
     mount = volume and volume.serving and volume.serving.mount
     # Either flag shows that the set never got a file, but a database rebuild can revive one.
     is_empty = old.deleting or bool(old.joining and mount and mount.create)

@@ -1,6 +1,7 @@
 """Forwards the requests for an object store's counters and objects to its heads."""
 
 import asyncio
+from collections.abc import Callable
 
 import msgspec
 
@@ -30,11 +31,12 @@ _KEY_MAX_BYTES = 1024
 
 
 async def query_store(
-    context: PlanningContext,
+    current: Callable[[], PlanningContext],
     peers: Peers,
     request: requests.LocateObject | requests.ShowStoreStatistics,
 ) -> Record:
-    """The records of `context` are valid only until the first await."""
+    """Asks the store's heads for an object's locations, or for their counters."""
+    context = current()  # its records are valid only until the first await
     store = find_store(context.records, request.store)
     if isinstance(request, requests.LocateObject):
         return await _locate(context, peers, store, request)

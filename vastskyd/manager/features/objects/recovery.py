@@ -9,9 +9,18 @@ import msgspec
 
 from vastskyd.manager.features.objects.state import Store, gateway_key, part_of, store_with_id
 from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.manager.state.extension import Evidence, Recovered
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.stores import StoreSet, StoreSettings
+
+
+def recover_store(volume: Volume, evidence: Evidence) -> Recovered:
+    if volume.store is None:
+        return volume, ()
+    grants = None if evidence.stack is None else evidence.stack.grants
+    store, notes = confirmed_access(volume.store, grants, may_be_outdated=evidence.may_be_outdated)
+    return msgspec.structs.replace(volume, store=store), notes
 
 
 def confirmed_access(
@@ -42,7 +51,7 @@ def confirmed_access(
 
 
 def settle_stores(records: Transaction) -> Iterator[str]:
-    """Yields notes for the user."""
+    """Adds or releases the volumes that their store does not list. Yields notes for the user."""
     for store_id, ids in sorted(records.indexes.store_parts.items()):
         volumes = sorted((records.volumes[each] for each in ids), key=_number)
         store = store_with_id(records, store_id)

@@ -1,8 +1,10 @@
 """Finds object stores among the volumes, and derives the settings of their gateways."""
 
+from collections.abc import Iterator
+
 import msgspec
 
-from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.manager.state.cluster_state import Change, ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.object_services import (
     GatewayConfig,
@@ -12,7 +14,7 @@ from vastskyd.model.cluster.object_services import (
     SpreadService,
     TlsIdentity,
 )
-from vastskyd.model.cluster.records import AttachmentState, Volume
+from vastskyd.model.cluster.records import AttachmentState, Node, Volume
 from vastskyd.model.cluster.stores import (
     S3_PORT,
     SPREAD_HTTP_PORT,
@@ -25,6 +27,8 @@ from vastskyd.model.cluster.stores import (
 )
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.record import Record
+from vastskyd.model.state.desired_state import VolumeSpec
 
 
 class Store(msgspec.Struct, frozen=True):
@@ -109,6 +113,27 @@ def head_of(volume: Volume | None) -> NodeId | None:
 def head_address(records: ClusterState, volume: Volume | None) -> str:
     head = head_of(volume)
     return records.nodes[head].addresses[0] if head is not None and head in records.nodes else ""
+
+
+def with_gateway(context: PlanningContext, volume: Volume, spec: VolumeSpec) -> VolumeSpec:
+    service = object_service(context.records, volume) if spec.exposed else None
+    return spec if service is None else msgspec.structs.replace(spec, objects=service)
+
+
+def dependent_gateways(records: ClusterState, change: Change) -> Iterator[VolumeId]:
+    """Yields the volumes whose gateway settings may depend on the changed record."""
+    (old, new), parts = change, records.indexes.store_parts
+    if isinstance(old, Node) and isinstance(new, Node) and old.addresses != new.addresses:
+        for volumes in parts.values():
+            yield from sorted(volumes)
+    for each in change:
+        if isinstance(each, Volume) and (part := part_of(each)) and _of_part(old) != _of_part(new):
+            yield from sorted(parts.get(part.store, ()))
+
+
+def _of_part(record: Record | None) -> object:
+    """Returns what the other gateways of an object store know of the volume."""
+    return (record.serving, record.store, head_of(record)) if isinstance(record, Volume) else None
 
 
 def object_service(records: ClusterState, volume: Volume) -> ObjectService | None:

@@ -16,8 +16,8 @@ from vastskyd.manager.commands.service_checks import (
 from vastskyd.manager.commands.service_heads import choose_heads, with_head
 from vastskyd.manager.commands.volumes import attach_volume, create_volume, detach_volume
 from vastskyd.manager.features.shares.rules import start_share_job
-from vastskyd.manager.features.shares.state import find_share
-from vastskyd.manager.rules.deletion import check_no_clones
+from vastskyd.manager.features.shares.state import find_share, is_share
+from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import NfsAccess
@@ -39,6 +39,7 @@ from vastskyd.model.errors import (
     NotFoundError,
     UnreachableError,
 )
+from vastskyd.model.ids import volume_name
 
 
 def create_share(context: PlanningContext, request: requests.CreateShare) -> Job:
@@ -229,6 +230,7 @@ def unshare_volume(context: PlanningContext, request: requests.UnshareVolume) ->
 def delete_share(context: PlanningContext, request: requests.DeleteShare) -> Job:
     """Removes the share, starts detaching its volume, and returns the job that deletes it."""
     volume = context.records.volume(request.volume)
+    check_deletion(context, volume)
     for job in context.running_jobs(JobKind.DELETE, subject=volume.id):
         return job
     find_share(context, volume.id)
@@ -248,3 +250,11 @@ def delete_share(context: PlanningContext, request: requests.DeleteShare) -> Job
 def _remove_share(context: PlanningContext, volume: Volume) -> None:
     context.records.put(msgspec.structs.replace(volume, serving=None))
     context.event(Severity.INFO, "share-removed", volume.id, f"share {volume.name} is removed")
+
+
+def check_rename(context: PlanningContext, request: requests.ChangeRequest) -> None:
+    """Refuses an unused volume name for a share if it is not a valid share name."""
+    if isinstance(request, requests.RenameVolume):
+        volume, name = context.records.volume(request.volume), volume_name(request.name)
+        if is_share(volume) and context.records.volume_named(name) is None:
+            share_name(name)

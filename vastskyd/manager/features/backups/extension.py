@@ -1,0 +1,44 @@
+"""Registers backups with the manager."""
+
+from vastskyd.manager.features.backups import (
+    bases,
+    commands,
+    guards,
+    metrics,
+    schedule,
+    state,
+    views,
+)
+from vastskyd.manager.features.backups.restores import finish_restores
+from vastskyd.manager.features.backups.snapshots import delete_backup_snapshots
+from vastskyd.manager.features.backups.tasks import follow_backup_tasks
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.extension import Extension, Phase
+from vastskyd.model.api import requests
+
+BACKUPS = Extension[PlanningContext](
+    commands={
+        requests.AddBackupTarget: commands.add_target,
+        requests.RemoveBackupTarget: commands.remove_target,
+        requests.CreateBackup: commands.create_backup,
+        requests.SetBackupSchedule: commands.set_schedule,
+        requests.VerifyBackups: commands.verify_backups,
+        requests.RestoreBackup: commands.restore_backup,
+        requests.DeleteBackup: commands.delete_backup,
+    },
+    queries={requests.ListBackupTargets: views.list_targets},
+    rules={
+        Phase.SCHEDULES: (schedule.start_due_backups,),
+        Phase.TASKS: (follow_backup_tasks, delete_backup_snapshots, finish_restores),
+    },
+    has_work=schedule.has_backup_work,
+    check_request=guards.check_backups,
+    check_deletion=guards.check_not_backed_up,
+    on_deleted=state.retain_plans,
+    on_data_changed=bases.require_full_backups,
+    volume_view=views.with_backups,
+    problems=views.backup_problems,
+    notes=views.target_notes,
+    metrics={metrics.backup_metrics: metrics.METRICS},
+    recover_volume=bases.recover_plans,
+)

@@ -1,0 +1,25 @@
+"""Lists the features. The rest of the manager reaches them only through these tables."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final
+
+from vastskyd.manager.features.backups.extension import BACKUPS
+from vastskyd.manager.features.backups.listing import list_backups
+from vastskyd.manager.features.objects.extension import OBJECTS
+from vastskyd.manager.features.objects.queries import query_store
+from vastskyd.manager.features.shares.extension import SHARES
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.api import requests
+from vastskyd.model.record import Record
+from vastskyd.ports.peers import Peers
+
+EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS)
+
+_HeadQuery = Callable[[Callable[[], PlanningContext], Peers, Any], Awaitable[Record]]
+
+HEAD_QUERIES: Final[Mapping[type[Record], _HeadQuery]] = {
+    requests.ListBackups: list_backups,
+    requests.LocateObject: query_store,
+    requests.ShowStoreStatistics: query_store,
+}
+"""The queries that wait for a head, and therefore are not part of an extension."""

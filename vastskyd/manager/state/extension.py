@@ -1,0 +1,84 @@
+"""Defines what a feature on top of volumes can add to the manager."""
+
+from collections.abc import Callable, Iterable, Mapping
+from enum import Enum, auto
+from typing import Any, Generic, TypeVar
+
+import msgspec
+
+from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
+from vastskyd.model.api.requests import ChangeRequest
+from vastskyd.model.api.views import Problem, VolumeView
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.metrics import Metric, Steps
+from vastskyd.model.protocol.host_inventory import StackInventory
+from vastskyd.model.record import Record
+from vastskyd.model.state.desired_state import VolumeSpec
+
+C = TypeVar("C")
+"""PlanningContext, which holds the extensions and therefore cannot be imported here."""
+
+
+class Phase(Enum):
+    """The phases of a reconcile pass, in order. docs/internals/architecture.md explains it."""
+
+    REPORTS = auto()
+    HARDWARE = auto()
+    VOLUMES = auto()
+    SCHEDULES = auto()
+    TASKS = auto()
+    ATTACHMENTS = auto()
+    SERVICES = auto()
+    LEGS = auto()
+    SCRUBS = auto()
+    JOBS = auto()
+
+
+class Evidence(msgspec.Struct, frozen=True):
+    """What a database rebuild knows of a volume besides its disks: its earlier record, what its
+    head runs, and whether newer settings may exist than those found."""
+
+    before: Volume | None
+    stack: StackInventory | None
+    may_be_outdated: bool
+
+
+Recovered = tuple[Volume, tuple[str, ...]]
+"""A rebuilt volume, and notes for the user."""
+
+
+class Extension(msgspec.Struct, Generic[C], frozen=True):
+    """A feature's tables and hooks. All are optional, and all functions are pure."""
+
+    commands: Mapping[type[Record], Callable[[C, Any], Record | None]] = {}
+    queries: Mapping[type[Record], Callable[[C, Any], Record]] = {}
+    rules: Mapping[Phase, tuple[Callable[[C], None], ...]] = {}
+    """Run after the block layer's rules of the same phase."""
+    has_work: Callable[[C, Volume], bool] = lambda _context, _volume: False
+    """Returns whether a rule may change the volume. Rules do not see volumes at rest."""
+
+    check_request: Callable[[C, ChangeRequest], None] = lambda *_: None
+    """May refuse any change request, before its command runs."""
+    check_deletion: Callable[[C, Volume], None] = lambda *_: None
+    """May refuse a request that would delete the volume."""
+    on_created: Callable[[C, Volume], None] = lambda *_: None
+    on_deleted: Callable[[C, Volume], None] = lambda *_: None
+    on_data_changed: Callable[[C, Volume], None] = lambda *_: None
+    """Called when data may have changed without a write: by a scrub or a forced attach."""
+
+    volume_spec: Callable[[C, Volume, VolumeSpec], VolumeSpec] = lambda _c, _v, spec: spec
+    """Completes the volume's desired state for its head."""
+    dependents: Callable[[ClusterState, Change], Iterable[VolumeId]] = lambda *_: ()
+    """Returns the other volumes whose `volume_spec` depends on a changed record."""
+
+    volume_view: Callable[[C, Volume, VolumeView], VolumeView] = lambda _c, _v, view: view
+    problems: Callable[[C], Iterable[Problem]] = lambda _: ()
+    notes: Callable[[C], Iterable[str]] = lambda _: ()
+    metrics: Mapping[Callable[[Callable[[], C]], Steps], tuple[Metric, ...]] = {}
+    """Maps each collector to the metrics that it yields."""
+
+    recover_volume: Callable[[Volume, Evidence], Recovered] = lambda volume, _: (volume, ())
+    """Completes a volume that a database rebuild has found."""
+    finish_recovery: Callable[[Transaction], Iterable[str]] = lambda _: ()
+    """Corrects the rebuilt records once all volumes are known, and returns notes for the user."""
