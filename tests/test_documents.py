@@ -7,7 +7,11 @@ import pytest
 
 from vastskyd.config.settings import EFFECTS, Config
 from vastskyd.manager.features.objects import creation as store_creation
+from vastskyd.model import device_names
 from vastskyd.model.cluster import network, stores
+from vastskyd.model.cluster.volume_settings import VolumeSettings
+from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord
+from vastskyd.model.protocol import peer_requests
 from vastskyd.store.etcd import members
 
 TOP = Path(__file__).resolve().parents[1]
@@ -121,5 +125,38 @@ def test_port_table_matches_the_code() -> None:
     fixed |= {value for name, value in vars(stores).items() if name.endswith("_PORT")}
     fixed.add(store_creation._PORT_FIRST)
     fixed.add(network.USE_PORTS[0])
+    served = TOP / "vastskyd/transports/served"
+    shares = (served / "steps.bash").read_text() + (served / "smb.py").read_text()
+    fixed |= set(map(int, re.findall(r'(?:echo "tcp |"smb ports": ")(\d+)', shares)))
     documented = re.findall(r"^\| (\d+) ", (TOP / "docs/guide/planning.md").read_text(), re.M)
     assert set(map(int, documented)) == {*configurable, *fixed, members.PORT}
+
+
+def test_lvm_filter_rejects_all_mapped_devices_except_volumes() -> None:
+    example = (TOP / "docs/guide/mounting.md").read_text().split("global_filter")[1].split("}")[0]
+    rejected = re.compile("|".join(each for _, each in re.findall(r'"r(.)(.+?)\1"', example)))
+    source = Path(device_names.__file__).read_text()
+    kinds = set(re.findall(r'"vastsky-([a-z]+)-', source))
+    for alternatives in re.findall(r"VASTSKY-\(\?:([A-Z|]+)\)", source):
+        kinds |= set(alternatives.lower().split("|"))
+    accepted = {kind for kind in kinds if not rejected.search(f"/dev/mapper/vastsky-{kind}-1")}
+    assert accepted == {"volume"}
+    assert rejected.search(f"/dev/mapper/{device_names.volume_dm_name('.restore-1')}")
+
+
+def test_disk_format_lists_every_member() -> None:
+    cells = re.findall(r"^\|(.+?)\|", (TOP / "docs/internals/on-disk.md").read_text(), re.M)
+    documented = set(re.findall(r"`(\w+)`", "".join(cells)))
+    for record in (DiskDescription, ExtentRecord, VolumeSettings):
+        assert set(record.__struct_encode_fields__) <= documented
+
+
+def test_protocol_lists_every_method_between_hosts() -> None:
+    rows = re.findall(r"^\|.+", (TOP / "docs/internals/protocol.md").read_text(), re.M)
+    methods = {
+        method
+        for method, request in peer_requests.BY_METHOD.items()
+        if not request.__module__.startswith("vastskyd.model.api.")
+    }
+    assert methods
+    assert methods <= set(re.findall(r"`(\w+)`", "".join(rows)))
