@@ -108,7 +108,7 @@ def test_a_mount_comes_at_boot_and_goes_at_shutdown(
     assert mounted.run(f"systemctl is-active {UNIT}").stdout.strip() == "active"
 
 
-def test_without_the_manager_a_shutdown_and_a_boot_end(cluster: Cluster, mounted: Guest) -> None:
+def test_shutdown_and_boot_complete_without_the_manager(cluster: Cluster, mounted: Guest) -> None:
     """The mount follows once the manager is back."""
     cluster[MANAGER].run("systemctl stop vastskyd", 60)
     mounted.shutdown(SHUTDOWN_LIMIT_S)
@@ -126,7 +126,7 @@ def test_without_the_manager_a_shutdown_and_a_boot_end(cluster: Cluster, mounted
     eventually("it is mounted", lambda: is_mounted(mounted), 240)
 
 
-def test_without_storage_and_manager_a_shutdown_ends(cluster: Cluster, mounted: Guest) -> None:
+def test_shutdown_completes_without_storage_and_manager(cluster: Cluster, mounted: Guest) -> None:
     """Writes wait, the unmounting too, and nobody is left who could decide."""
     mounted.run(f"dd if=/dev/zero of={MOUNT}/file bs=1M count=4 status=none; sync -f {MOUNT}")
     # Before the cut: behind it, a commit of the file system's journal may hold up a dd as well.

@@ -107,7 +107,7 @@ def test_a_leg_is_dropped_once_the_smaller_set_is_committed() -> None:
     assert change(actions) == ((device(0),), "")
 
 
-def test_the_mirror_keeps_its_legs_while_the_others_do_not_answer() -> None:
+def test_the_mirror_drops_no_leg_while_all_legs_are_unreachable() -> None:
     assert Mirrored(Stack((IN, BEHIND), dead=(0, 1))).actions() == []
 
 

@@ -341,8 +341,8 @@ def test_records_lost_during_a_repair(exposed_again: bool) -> None:
     simulate(body, spread)
 
 
-def test_records_of_a_single_host_lost_during_a_repair() -> None:
-    """Nothing is exported there: that it was mended is seen from its having no device."""
+def test_single_host_keeps_its_data_if_the_database_is_lost_during_a_repair() -> None:
+    """A single host has no exports, so only the missing device identifies the repair."""
 
     async def body(cluster: SimCluster) -> None:
         await detached(cluster)

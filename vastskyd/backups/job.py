@@ -213,7 +213,8 @@ class BackupJob:
         self._set(backups=(_found(backup),), volume=_described(self._target.describe(backup)))
 
     def _restore(self) -> None:
-        """The new volume reads as zeros, and an earlier attempt has written only the same data."""
+        """Writes only the backup's pieces. The new volume reads as zeros, and an earlier attempt
+        has written only the same data."""
         volume, backup = _volume(self._work), self._target.find(self._work.selector)
         self._report(message=f"copying from {self._work.target}", total_bytes=backup.data_bytes)
         with open_exclusive(self._device(volume.id), volume.name) as fd:
@@ -333,7 +334,8 @@ class BackupJob:
         self._tidy("freeing space", prune, CancelledError, DamagedError)
 
     def _list(self) -> None:
-        """A page token is a volume's name and id, and the number of the last backup on the page."""
+        """Reports one page of backups. A page token is a volume's name and id, and the number of
+        the last backup on the page."""
         after, limit = self._work.after, self._work.limit
         volumes = sorted(f"{name} {volume_id}" for volume_id, name in self._selected().items())
         if not after:

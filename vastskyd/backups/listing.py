@@ -47,8 +47,8 @@ class Listing:
 def backup_tags(
     source: Source, label: str, number: int, data_bytes: int, total_bytes: int
 ) -> tuple[str, ...]:
-    """`total_bytes` is the size of all files. After a read error, restic saves a snapshot without
-    the file; the difference to its summary identifies such a snapshot."""
+    """Returns restic's tags. `total_bytes` is the size of all files. After a read error, restic
+    saves a snapshot without the file; the difference to its summary identifies such a snapshot."""
     return _tags(
         volume=source.volume.name,
         label=label,

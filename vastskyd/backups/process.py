@@ -123,7 +123,7 @@ class Process(io.RawIOBase):
         return status
 
     def close(self) -> None:
-        """On SIGTERM restic removes its lock, provided that its output does not block."""
+        """Stops restic with SIGTERM, and drains its output so that it can remove its lock."""
         if self.closed:
             return
         super().close()

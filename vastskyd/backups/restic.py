@@ -229,7 +229,8 @@ class Repository:
         return options, {name: value for name, value in environment.items() if value}
 
     def _ssh_wrapper(self, files: _Files, log: str) -> tuple[str, ...]:
-        """ssh closes inherited descriptors, so it opens restic's, whose PID a shell inserts."""
+        """Returns the command that wraps restic. ssh closes inherited descriptors, so it opens
+        restic's, whose PID a shell inserts."""
         if shutil.which("ssh") is None:
             raise DeviceError("sftp targets need ssh", hint="install the package openssh-client")
         settings = {

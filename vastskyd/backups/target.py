@@ -338,7 +338,7 @@ class Target:
         return list_catalog(snapshots)
 
     def _require_readable(self, damaged: Sequence[str]) -> None:
-        """restic up to 0.19 cannot remove a damaged snapshot file."""
+        """Raises DamagedError for damaged snapshot files, which restic up to 0.19 cannot remove."""
         if not damaged:
             return
         hint = (

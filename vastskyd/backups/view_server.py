@@ -140,7 +140,7 @@ def _report(line: str) -> None:
 
 
 def _exit_with_parent() -> None:
-    """The mount disappears with this process's mount namespace."""
+    """Exits when the parent closes standard input, which also removes the private mount."""
     sys.stdin.buffer.read()
     os._exit(0)
 

@@ -229,7 +229,7 @@ def _uses(shown: _Shown) -> dict[UseName, ObservedUse]:
 
 
 def _top(use: UseName, device: DmDevice) -> ObservedVolume:
-    """The device of a use has no epoch."""
+    """Returns a use's device as a volume with epoch 0, because a use has no epoch."""
     return _volume(VolumeDeviceName(use.volume, 0, device.uuid.endswith(GUEST_SUFFIX)), device)
 
 

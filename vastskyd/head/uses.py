@@ -209,7 +209,7 @@ class Uses:
             work.connecting = asyncio.create_task(attempt, name=f"connect {spec.volume}")
 
     async def _attempt(self, work: _Work, spec: UseSpec, wanted: Reconnect) -> None:
-        """After a failure, it ends when the next attempt is due."""
+        """Tries to connect. After a failure, returns only when the next attempt is due."""
         try:
             await self._connect_once(spec, wanted)
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error

@@ -127,9 +127,10 @@ class VolumeServices:
         )
 
     def set_goal(self, goal: ServiceGoal) -> None:
-        """A goal that takes the volume from its clients cancels the work in progress, which may be
-        waiting for I/O, and which must not start a step after the head was fenced. So does a
-        gateway's new configuration, because the gateway may be waiting for a former head."""
+        """Sets the goal. A goal that takes the volume from its clients cancels the work in
+        progress, which may be waiting for I/O, and which must not start a step after the head was
+        fenced. So does a gateway's new configuration, because the gateway may be waiting for a
+        former head."""
         old, self._goal = self._goal, goal
         if goal == old and self._task is not None:
             return

@@ -42,7 +42,7 @@ def render(environment: Environment, root: Path) -> dict[Path, bytes]:
 
 
 def _with_checksum(body: bytes) -> bytes:
-    """Later releases recognise their predecessors' files by this exact text."""
+    """Appends a checksum comment, by whose exact text later releases recognise the file."""
     note = f"Installed by vastskyd; do not edit. sha256:{hashlib.sha256(body).hexdigest()}"
     comment = f"<!-- {note} -->" if body.startswith(b"<") else f"# {note}"
     return body + f"\n{comment}\n".encode()

@@ -79,7 +79,7 @@ class KeyFiles:
             self._failed.discard(key_id)
 
     async def _run(self, verb: str, key_id: str, text: str) -> str:
-        """The name is authenticated, so a file never yields another key than its name says."""
+        """Runs systemd-creds. It authenticates the name, so a file cannot yield another key."""
         # By default systemd 257 binds it to PCR 7, which a Secure Boot update changes.
         options = (f"--name=vastsky.key-{key_id}", "--tpm2-pcrs=")
         argv = (*self._launcher, "systemd-creds", *options, verb, "-", "-")

@@ -32,6 +32,6 @@ async def process_timeout(timeout_s: float, pid: Callable[[], int | None]) -> As
 
 
 def _is_runnable(pid: int | None) -> bool:
-    """The state follows the command name, which may contain anything (proc_pid_stat(5))."""
+    """Returns whether the state is R. It follows an arbitrary command name (proc_pid_stat(5))."""
     stat = None if pid is None else sysfs.attribute(f"/proc/{pid}/stat")
     return (stat or "").rpartition(") ")[2].startswith("R")

@@ -80,7 +80,7 @@ class BackupCredentials(Record):
         return "BackupCredentials(...)"
 
     def access(self, url: str, password: str) -> "BackupAccess":
-        """Also normalizes the files, since ssh rejects a key with CRLF or stray white space."""
+        """Returns the access with normalized files: ssh rejects CRLF and stray white space."""
         members = msgspec.structs.asdict(self)
         for member in _FILES:
             lines = map(str.strip, members[member].removeprefix("\ufeff").splitlines())

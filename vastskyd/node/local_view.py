@@ -61,7 +61,7 @@ def local_volumes(
 
 
 def _local_use(spec: UseSpec, status: UseStatus | None, on_head: LocalVolume | None) -> LocalVolume:
-    """`on_head` is the volume's state if this host is its head."""
+    """Describes this host's use. `on_head` is the volume's state if this host is its head."""
     condition = UseCondition.ATTACHING if status is None else status.condition
     state, message = _USE_STATES.get(condition, condition.value), status.message if status else ""
     if condition is UseCondition.ACTIVE and on_head is not None:

@@ -43,7 +43,7 @@ class Needs(msgspec.Struct):
 
 
 def needs_of(roles: Collection[Role], networks: int, *, nbd: bool, tls: bool) -> Needs:
-    """`nbd` and `tls` state whether the cluster uses them for new volumes."""
+    """Returns the roles' prerequisites. `nbd` and `tls` state whether new volumes use them."""
     if Role.STORAGE not in roles and Role.HEAD not in roles:
         return Needs()
     needs = Needs(["dm-mod"], ["dmsetup", "udevadm"], ["vastskyd.service"])

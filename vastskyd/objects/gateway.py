@@ -80,7 +80,7 @@ def _check(options: StoreOptions) -> None:
 
 
 def _may_be_new(options: StoreOptions, config: Config) -> bool:
-    """Otherwise a missing index is a mistake, or is being restored, and must not be replaced."""
+    """Returns whether no set exists yet. Otherwise a missing index must not be replaced."""
     paths = [Path(each.path) for each in config.sets if each.path]
     directories = [options.directory, *paths] if options.directory else paths
     return bool(directories) and not any(map(find_roots, directories))

@@ -14,7 +14,7 @@ _COPY_BYTES = 128 * 1024  # TLS keeps several copies of each write
 async def write_piece(
     request: web.BaseRequest, response: web.StreamResponse, piece: bytes | FileRange
 ) -> None:
-    """The response must be prepared, and have a Content-Length."""
+    """Sends the piece. The response must be prepared, and have a Content-Length."""
     if isinstance(piece, bytes):
         for start in range(0, len(piece), _COPY_BYTES):
             await response.write(memoryview(piece)[start : start + _COPY_BYTES])
@@ -42,7 +42,8 @@ async def write_piece(
 
 
 async def _writable(descriptor: int) -> None:
-    """uvloop has no loop.sendfile, and no event loop watches a descriptor of its transports."""
+    """Waits until the socket is writable, using a duplicate. uvloop has no loop.sendfile, and no
+    event loop watches a descriptor of its transports."""
     loop, ready = asyncio.get_running_loop(), asyncio.Event()
     duplicate = os.dup(descriptor)
     try:

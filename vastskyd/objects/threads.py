@@ -28,7 +28,7 @@ class Threads:
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
 
     def run(self, function: Callable[..., T], *args: object) -> asyncio.Future[T]:
-        """Cancelling the future skips the call, unless it has started."""
+        """Runs the function in a thread. Cancelling the future skips a call that has not begun."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         if self._running < self._limit:
             self._submit((future, function, args))

@@ -124,8 +124,8 @@ class Writer:
             self._names[set_id], self._sinks[set_id] = name, sink
 
     async def _leave_draining_sets(self) -> None:
-        """A drain sees only committed files, so a set can be declared drained, and be removed,
-        while an upload is still writing to it."""
+        """Moves the upload off draining sets. A drain sees only committed files, so a set can be
+        declared drained, and be removed, while an upload is still writing to it."""
         while leaving := [each for each in self._names if self._sets.is_leaving(each)]:
             set_id = leaving[0]
             source = _read_back(self._sets.get(set_id), self._names[set_id], self._size)

@@ -109,9 +109,9 @@ class ThinPools(Protocol):
         such pool."""
 
     async def usage(self, name: PoolName, volume: str) -> PoolUsage | None:
-        """`volume` is the device-mapper name of the volume's device. Returns None if that is not a
-        thin device, or if the pool has failed. Raises LateError while the thin metadata is
-        locked."""
+        """Returns the usage. `volume` is the device-mapper name of the volume's device. Returns
+        None if that is not a thin device, or if the pool has failed. Raises LateError while the
+        thin metadata is locked."""
 
     async def take_step(self, name: PoolName, step: PoolStep, volume: str) -> None:
         """Runs the step, which must be the next one, unless the pool has completed it.

@@ -29,8 +29,8 @@ class UseServers(Protocol):
         write before acknowledging it. Other programs may use the device at the same time."""
 
     async def stop(self, name: str) -> None:
-        """When this returns, no more I/O of the server reaches the device. Raises DeviceError if
-        its requests are still in flight after some time."""
+        """Stops the server. When this returns, no more I/O of the server reaches the device. Raises
+        DeviceError if its requests are still in flight after some time."""
 
     async def terminate(self, name: str) -> None:
         """Makes the server exit, without waiting for that. Also works during a shutdown."""

@@ -53,7 +53,7 @@ class Watchdog:
 
     @contextmanager
     def loop(self, name: str) -> Iterator[None]:
-        """While open, the current task has to call `alive` at least every STEP_MAX_S."""
+        """Watches the current task, which has to call `alive` at least every STEP_MAX_S."""
         task = asyncio.current_task()
         self._loops[task] = name, self._clock.monotonic_s()
         try:

@@ -73,7 +73,7 @@ def with_extents(description: DiskDescription, extents: Iterable[ExtentRecord]) 
 def with_zeroed(description: DiskDescription, more: Iterable[Range]) -> DiskDescription:
     """Returns the metadata with these zeroed ranges added, and without those that may hold data.
 
-    Of too many ranges the last are dropped, because zeroing proceeds from the start.
+    Only the first ZEROED_MAX ranges are kept, because zeroing proceeds from the start.
     """
     ranges = (*description.zeroed, *more)
     zeroed = difference(description.area, ranges, description.written_ranges())

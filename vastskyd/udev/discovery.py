@@ -134,7 +134,7 @@ class LinuxDisks:
     async def _call_in_turn(
         self, act: Callable[[str, int, int], None], path: str, offset_bytes: int, length_bytes: int
     ) -> None:
-        """These calls share a key, because one that has timed out may not hold its lock yet."""
+        """Runs a disk's wipes one at a time: one that has timed out may not hold its lock yet."""
         await self._calls.call(
             partial(act, path, offset_bytes, length_bytes),
             WIPE_TIMEOUT_S,

@@ -160,7 +160,7 @@ def _scsi(found: dict[str, Any], status: int) -> SmartReading:
 
 
 def _ata(found: dict[str, Any], status: int) -> SmartReading:
-    """Also used if the output does not name the protocol."""
+    """Parses the output for an ATA disk, or for one whose protocol is not named."""
     attributes = _attributes(found)
     by_number = {_count(_get(attribute, "id")): attribute for attribute in reversed(attributes)}
     below = [
@@ -353,19 +353,19 @@ def _count(found: object) -> int | None:
 
 
 def _percent(found: object) -> int | None:
-    """Wear can exceed 100 %; disks report at most 255."""
+    """Returns a percentage of wear. It can exceed 100; disks report at most 255."""
     count = _count(found)
     return count if count is not None and count <= 255 else None
 
 
 def _limited_percent(found: object) -> int | None:
-    """Some disks report 255 for values that they do not measure."""
+    """Returns a percentage up to 100. Some disks report 255 for values that they do not measure."""
     count = _count(found)
     return count if count is not None and count <= 100 else None
 
 
 def _degrees(found: object) -> int | None:
-    """Disks without a sensor report 0, 255 or similar values."""
+    """Returns a plausible temperature. Disks without a sensor report 0, 255 or similar values."""
     if isinstance(found, bool) or not isinstance(found, int):
         return None
     return found if found and -60 <= found <= 200 else None

@@ -90,7 +90,7 @@ async def list_disks(cluster: Cluster, arguments: Arguments) -> list[dict[str, A
 
 
 async def list_events(_: Cluster, __: Arguments) -> list[dict[str, Any]]:
-    """VastSky's own manager always returned an empty list."""
+    """Returns an empty list, as VastSky's own manager always did."""
     return []
 
 

@@ -206,7 +206,7 @@ def _confirm_rollback(client: "Client", name: str, request: requests.RollBackVol
 
 
 def _report_rollback(view: views.VolumeView, target: str) -> None:
-    """The manager derives the name of the new snapshot from the target's name."""
+    """Prints the result, with the snapshot that the manager has named after the target."""
     saved = [each.name for each in view.snapshots if each.name.startswith(f"before-{target[:30]}")]
     previous = f"; its previous contents are in {view.name}@{saved[-1]}" if saved else ""
     say(f"rolled volume {view.name} back to snapshot {target}{previous}")

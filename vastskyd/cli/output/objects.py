@@ -68,7 +68,7 @@ def show_key_hint(store: views.StoreView) -> None:
 
 
 def note_outage(store: views.StoreView) -> None:
-    """A change does not wait for gateways that are down."""
+    """Prints a note if the store is not serving, since changes skip gateways that are down."""
     if store.state is not views.StoreState.SERVING:
         say(f"note: object store {store.name} is {store.state}: {store.message}", err=True)
 

@@ -93,5 +93,5 @@ def _ip(share: views.ShareView) -> str:
 
 
 def _unc_host(ip: str) -> str:
-    """UNC paths cannot contain colons, so Windows has a special name for each IPv6 address."""
+    """Returns the address as the host of a UNC path, which cannot contain colons."""
     return f"{ip.replace(':', '-')}.ipv6-literal.net" if ":" in ip else ip

@@ -92,7 +92,7 @@ def plan_teardown(
 def _remove_base(
     base: ObservedVolume, observed: ObservedDevices, *, force: bool
 ) -> tuple[DeviceAction, ...]:
-    """The head's own use survives only an orderly removal: it may have unflushed writes."""
+    """Removes the base. `force` also fails the head's own use, which may have unflushed writes."""
     use = observed.use_of(base)
     if force:
         return (*(() if use is None else (FailLink(use.link()),)), FailBase(base.dm_name))

@@ -144,8 +144,8 @@ def _has_dead_path(seen: ObservedUse, link: ObservedLink) -> bool:
 def _plan_link(
     spec: UseSpec, seen: ObservedUse, path: _Path, *, has_retried: bool
 ) -> list[DeviceAction]:
-    """A path that fails again although it is connected has returned an error of the volume itself,
-    which programs have to see."""
+    """Sets up or retries the link. A path that fails again although it is connected has returned an
+    error of the volume itself, which programs have to see."""
     link, name = seen.link, seen.name.link()
     size_bytes = max(min(spec.size_bytes, path.size_bytes), link.size_bytes if link else 0)
     if (
@@ -178,7 +178,7 @@ def _plan_top(spec: UseSpec, seen: ObservedUse, link: ObservedLink) -> list[Devi
 
 
 def _reconnect(spec: UseSpec, seen: ObservedUse, path: _Path | None) -> Reconnect | None:
-    """An export keeps the size with which it was started, so growth needs a new one."""
+    """Returns the connection to open, if any. Growth needs one: an export's size is fixed."""
     turn = 1 + max((each.name.turn for each in seen.paths), default=0)
     if not spec.addresses or isinstance(path, ObservedVolume):
         return None

@@ -56,7 +56,8 @@ class LinuxCrypt:
 
     def _key_files(self) -> KeyFiles:
         if self._keys is None:
-            raise DeniedError("this program has no access to the cluster's keys")
+            hint = "check that this host has joined a cluster: `vastskyctl status --local`"
+            raise DeniedError("vastskyd has not opened this host's key directory", hint=hint)
         return self._keys
 
 

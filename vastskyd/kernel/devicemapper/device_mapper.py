@@ -257,8 +257,8 @@ def _swap_for_error(name: str) -> None:
 
 
 def _flush(name: str) -> bool:
-    """Replacing the table with itself waits for the I/O in flight, and unlike a suspend cannot
-    leave the device suspended."""
+    """Returns whether a flush succeeded. Replacing the table with itself waits for the I/O in
+    flight, and unlike a suspend cannot leave the device suspended."""
     answer, table = ioctl.call(Command.DEV_STATUS, name), active_table.read(name)
     device = f"/dev/dm-{answer.minor}"
     try:

@@ -29,8 +29,9 @@ def forget(dm_name: str) -> None:
 
 
 def status(name: MultipathName) -> MultipathStatus:
-    """While its table is replaced, a bio-based leg shows no queue_if_no_path (multipath_presuspend
-    in drivers/md/dm-mpath.c), although its I/O is requeued. No flag of the device shows that."""
+    """Returns the state of the paths and of queueing. While its table is replaced, a bio-based leg
+    shows no queue_if_no_path (multipath_presuspend in drivers/md/dm-mpath.c), although its I/O is
+    requeued. No flag of the device shows that."""
     dm_name = name.dm_name()
     number = _set_ups.get(dm_name, 0)
     table = tables.read_leg(active_table.read_own(dm_name, name.dm_uuid()))

@@ -180,7 +180,7 @@ def _expect_unused(devices: tuple[str, ...]) -> None:
 
 
 def _format_journal(journal: str, shared: bytes, number: int) -> None:
-    """md starts a new log if the first block is invalid (raid5-cache.c, r5l_load_log)."""
+    """Formats a journal. An invalid first block starts a new log (raid5-cache.c, r5l_load_log)."""
     direct_io.write(journal, _LOG_OFFSET_BYTES, bytes(direct_io.BLOCK_BYTES))
     _write(journal, _of_device(journal, shared, number, _LOG_OFFSET_BYTES))
 

@@ -39,14 +39,15 @@ def choose(
     force: bool,
     any_journal: bool,
 ) -> Start:
-    """`journal` is None if it is blank. Raises ConflictError if the array cannot start."""
+    """Chooses the members with which to start the array. `journal` is None if it is blank. Raises
+    ConflictError if the array cannot start."""
     complete = {leg: one for leg, one in legs.items() if one.is_complete}
     if not complete:
         raise ConflictError(f"array {name} has no leg with its data")
 
     def working(record: ParityMember) -> frozenset[int]:
-        """A leg that is being rebuilt has a slot too, and only its own superblock shows that. It
-        may have missed the last update."""
+        """Returns the record's members, except legs that are being rebuilt. Only such a leg's own
+        superblock shows that, and it may have missed the last update."""
         later = (one for one in legs.values() if one.state.events + 1 >= record.state.events)
         return record.state.placed - {one.number for one in later if not one.is_complete}
 

@@ -49,7 +49,7 @@ class LayoutTraits(msgspec.Struct, frozen=True):
 
 
 def _with_parity(parity_legs: int, legs: range) -> LayoutTraits:
-    """`legs` starts where the data legs outnumber the parity legs, so that quorums intersect."""
+    """Returns the traits. Data legs must outnumber parity legs, so that quorums intersect."""
     return LayoutTraits(
         redundant=True,
         has_array=True,

@@ -74,7 +74,7 @@ def set_weight(weight: int) -> int:
 
 
 def index_url(text: str) -> str:
-    """Errors do not repeat the text, because it can contain a password."""
+    """Validates the URL. Errors do not repeat it, because it can contain a password."""
     try:
         parts = urlsplit(text)
         is_valid = parts.scheme in ("postgresql", "postgres") and bool(parts.hostname)

@@ -133,7 +133,7 @@ class _Gateway:
             await asyncio.Event().wait()
 
     async def _try(self, step: Awaitable[None]) -> bool:
-        """An administrator can repair the index or the bucket, so no failure is final."""
+        """Returns whether the step succeeded. No failure is final: its cause can be repaired."""
         problem = ""
         try:
             await step
@@ -148,7 +148,7 @@ class _Gateway:
             self._start_problem = problem
 
     async def _open_index(self, _: AsyncExitStack) -> None:
-        """The anchor records the ID of an external index, because a URL can name any database."""
+        """Opens the index. The anchor has an external one's ID: a URL can name any database."""
         known = read_index_id(self._volume) if self._is_anchor else ""
         if self._is_anchor and self._service.new and not known:
             known = record_index_id(self._volume, schema.new_id())
@@ -156,7 +156,7 @@ class _Gateway:
         await self._index.open(_OPEN_S, create=self._service.new)
 
     async def _note_index(self, _: AsyncExitStack) -> None:
-        """An adopted store learns the ID at its first start."""
+        """Records an external index's ID, which an adopted store learns at its first start."""
         if self._is_anchor and not self._index.expected_id:
             record_index_id(self._volume, self._index.store_id)
 
@@ -195,7 +195,7 @@ class _Gateway:
             await stack.enter_async_context(front)
 
     async def _reload(self) -> None:
-        """vastskyd replaces the file atomically, and restarts the unit for any other change."""
+        """Applies the settings file if it was replaced. Other changes restart the unit."""
         status = os.stat(self._directory / object_units.SETTINGS_FILE)
         if (state := (status.st_ino, status.st_ctime_ns)) == self._settings_state:
             return

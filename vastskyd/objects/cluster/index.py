@@ -182,8 +182,8 @@ class _Index:
         return self._installed[major]
 
     def _open(self, major: int) -> Path:
-        """The PID in an old lock file can belong to any process here, even to a server. The lock
-        on the directory proves that none uses it."""
+        """Returns the data directory, after removing an old lock file, whose PID may have been
+        reused. The lock on the directory proves that no server uses it."""
         data = self._root / str(major)
         if not all((data / name).exists() for name in ("PG_VERSION", "global/pg_control")):
             raise ConfigError(
@@ -223,7 +223,7 @@ class _Index:
         self._publish(major)
 
     def _try_upgrade(self) -> None:
-        """An interrupted upgrade is repeated. After a failed one, the old version starts."""
+        """Upgrades the index, again if interrupted. After a failure, the old version starts."""
         request, failure = self._volume / UPGRADE_FILE, self._volume / f"{UPGRADE_FILE}.failed"
         failure.unlink(missing_ok=True)
         try:

@@ -18,7 +18,7 @@ def tls_files(directory: Path) -> TlsFiles:
 
 
 def store_options(service: ObjectService, volume: Path, tls: TlsFiles) -> StoreOptions:
-    """The gateway on the index volume holds no set."""
+    """Returns the gateway's options. On the index volume, it holds no set."""
     return StoreOptions(
         directory=volume if service.set_id else None,
         set_id=service.set_id,

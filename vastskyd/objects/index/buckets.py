@@ -46,7 +46,7 @@ async def get_all(session: Session) -> list[Bucket]:
 
 
 def _settings_or_default(encoded: bytes) -> BucketSettings:
-    """One damaged row must not hide the other buckets, or stop their expiry."""
+    """Decodes the settings. Damage yields defaults, so that other buckets still list and expire."""
     try:
         return records.decode_settings(encoded)
     except CorruptError:

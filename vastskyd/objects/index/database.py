@@ -75,7 +75,7 @@ def common_prefix(key: bytes, start: int, delimiter: bytes) -> bytes | None:
 
 
 def entry_end(key: bytes, start: int, delimiter: bytes) -> bytes:
-    """Returns the upper bound of the keys that share a listing entry with `key`. Each database
-    provides this function in SQL."""
+    """Returns the upper bound of the keys with the common prefix of `key`, or `key` if it has none.
+    Each database provides this function in SQL."""
     prefix = common_prefix(key, start, delimiter)
     return key if prefix is None else prefix + KEY_PADDING

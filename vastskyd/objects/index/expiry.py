@@ -23,7 +23,8 @@ def upload_is_due(rules: Iterable[ExpiryRule], upload: Upload, now_ms: int) -> b
 
 
 def is_due(rules: Iterable[ExpiryRule], info: ObjectInfo, since_ms: int, now_ms: int) -> bool:
-    """`since_ms` is when a current version was written, or when a noncurrent one was replaced."""
+    """Returns whether the version has expired. `since_ms` is when it was written or, if it is
+    noncurrent, replaced."""
     return any(
         _reached(rule.days if info.is_latest else rule.noncurrent_days, since_ms, now_ms)
         or (info.is_latest and info.is_marker and rule.expired_markers)

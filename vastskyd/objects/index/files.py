@@ -45,8 +45,8 @@ async def horizon(session: Session) -> int:
 
 
 async def _check_new(session: Session, set_ids: Collection[int], name: str) -> None:
-    """Must precede any new row for a file, under a lock, which keeps the horizon in place and the
-    sets open."""
+    """Refuses a file that predates the sweep's horizon. Must precede any new row for a file, under
+    a lock, which keeps the horizon in place and the sets open."""
     if created_ms(name) < (horizon_ms := await sets.check_open(session, set_ids)):
         raise SweptError(horizon_ms)
 

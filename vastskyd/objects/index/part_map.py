@@ -28,7 +28,7 @@ class Window(NamedTuple):
 
 
 def build(sizes: Mapping[int, int]) -> bytes:
-    """`sizes` is by ascending part number. An object with few parts needs no map."""
+    """Encodes the map of `sizes`, which is by ascending part number. Few parts need no map."""
     entries = list(zip(itertools.accumulate(sizes.values(), initial=0), sizes, strict=False))
     return b"".join(_ENTRY.pack(*each) for each in entries[::STEP]) if len(sizes) > STEP else b""
 

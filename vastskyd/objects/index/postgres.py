@@ -76,7 +76,7 @@ class _RetryError(Exception):
 
 
 def _clock_s() -> float:
-    """Unlike the monotonic clock, this one advances while the machine is suspended."""
+    """Reads a clock that, unlike the monotonic one, advances while the machine is suspended."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
@@ -322,7 +322,8 @@ class PostgresDatabase:
     scan = read
 
     def has_space(self, reserve_bytes: int) -> bool:
-        """Only a gateway on the server's own volume can measure it, and has its own reserve."""
+        """Returns False if the server is known to be full. Only a gateway on the server's own
+        volume can measure it, and has its own reserve."""
         return self._space != 0
 
     async def write(
@@ -387,7 +388,7 @@ class PostgresDatabase:
         args: Row,
         write: bool,
     ) -> T:
-        """A refusal such as "not found" is a result too, and needs the same trust."""
+        """Runs the operation, and checks the session's trust even after a refusal ("not found")."""
         session.begin = "BEGIN;" if write else ""
         try:
             result = await operation(session, *args)

@@ -39,14 +39,14 @@ def _check_retention(retention: Retention | None, now_ms: int, bypass: bool) -> 
 
 
 def check_unlocked(attributes: Attributes, now_ms: int, *, bypass: bool = False) -> None:
-    """`bypass` overrides governance retention."""
+    """Raises ProtectedError for a locked version. `bypass` overrides governance retention."""
     if attributes.legal_hold:
         raise ProtectedError("The version has a legal hold.")
     _check_retention(attributes.retention, now_ms, bypass)
 
 
 def check_change(old: Attributes, new: Attributes, now_ms: int, *, bypass: bool) -> None:
-    """As in S3, a lock does not cover tags and the ACL, and retention can always be extended."""
+    """Refuses changes that a lock forbids. S3 allows new tags, ACLs and a longer retention."""
     if (old.headers, old.metadata) != (new.headers, new.metadata):
         check_unlocked(old, now_ms)
     before, after = old.retention, new.retention

@@ -37,7 +37,7 @@ def _crc(encoded: bytes, columns: Row) -> bytes:
 
 
 def encode(record: Attributes | BucketSettings, columns: Row = ()) -> bytes:
-    """The CRC also covers `columns`, which decoding needs again."""
+    """Encodes the record with a CRC that also covers `columns`, which decoding needs again."""
     plain = _encode(record)
     encoded = bytes([plain[0] + 1]) + plain[1:] + _CRC  # the first byte counts up to 15 members
     return encoded + _crc(encoded, columns)

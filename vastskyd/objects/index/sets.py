@@ -17,7 +17,7 @@ async def _is_closed(session: Session, set_id: int) -> bool:
 
 
 async def is_unused(session: Session, set_id: int) -> bool:
-    """A closed set has no files to lose. Its ID can recur in a store that was restored."""
+    """Returns whether the set is unknown, or closed and thus empty. IDs recur after a restore."""
     known = await session.run("SELECT 1 FROM sets WHERE id = $1", set_id)
     return not known or await _is_closed(session, set_id)
 

@@ -76,7 +76,7 @@ class _Session:
         self.connection.executemany(_translate(sql), args)
 
     async def lock(self, *path: bytes) -> None:
-        """SQLite has one writer at a time."""
+        """Does nothing, because SQLite has one writer at a time."""
 
     async def snapshot(self) -> None:
         self.connection.execute("BEGIN")

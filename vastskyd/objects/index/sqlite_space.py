@@ -33,7 +33,7 @@ def release_reserve_if_full(path: Path) -> None:
 
 
 def recover(connection: sqlite3.Connection, path: Path) -> None:
-    """After a checkpoint, the next transactions overwrite the log instead of extending it."""
+    """Frees the reserve and checkpoints, so that the log is overwritten instead of extended."""
     release_reserve(path)
     with contextlib.suppress(sqlite3.Error):
         pragma(connection, "wal_checkpoint(RESTART)")

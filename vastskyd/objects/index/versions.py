@@ -282,7 +282,7 @@ async def _publish(session: Session, bucket: str, key: bytes, latest: ObjectInfo
 async def remove(
     session: Session, bucket: Bucket, info: ObjectInfo, time_ms: int, *, bypass: bool = False
 ) -> None:
-    """The only way in which a version leaves a bucket that keeps versions."""
+    """Removes an unlocked version. Nothing else removes one from a bucket that keeps versions."""
     if bucket.settings.versioning == "locked":
         if info.attributes is DAMAGED:
             raise ProtectedError("The version may be locked: its row in the index is corrupt.")

@@ -226,7 +226,7 @@ def _plan(options: dict[str, Any]) -> Plan:
 
 
 def _default_workers(store: StoreOptions) -> int:
-    """Each worker has its own connections, of which PostgreSQL accepts only 100 by default."""
+    """Returns the number of workers: one with PostgreSQL, whose default is 100 connections."""
     return 1 if store.index_url else min(len(os.sched_getaffinity(0)), 4)
 
 

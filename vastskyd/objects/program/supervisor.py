@@ -48,7 +48,7 @@ def run(plan: Plan) -> None:
 
 
 def _prepare(plan: Plan) -> list[Assignment]:
-    """The first worker also runs the maintenance and the SpreadOSD front."""
+    """Assigns the workers. The first also runs the maintenance and the SpreadOSD front."""
     tls = sockets.load_certificate(*plan.tls) if plan.tls else None
     keys = {}
     if path := plan.store.directory:
@@ -173,7 +173,7 @@ class _Workers:
                     raise StoreError(f"worker process {process.pid} exited with {reason}")
 
     def stop(self) -> None:
-        """A second stop signal kills the workers without waiting for their requests."""
+        """Stops the workers. A second stop signal kills them without waiting for their requests."""
         for process in self._processes:
             process.terminate()
         deadline_s = time.monotonic() + _KILL_AFTER_S

@@ -93,8 +93,8 @@ async def serve_http(
     tls: ssl.SSLContext | None = None,
     stop_wait_s: float = STOP_WAIT_S,
 ) -> AsyncIterator[None]:
-    """On exit, waits for the requests in flight. aiohttp's own shutdown would stop reading their
-    bodies, so it runs afterwards."""
+    """Serves HTTP. On exit, waits for the requests in flight. aiohttp's own shutdown would stop
+    reading their bodies, so it runs afterwards."""
     handler = server.request_handler
     in_flight = 0
     stopping = False

@@ -145,7 +145,7 @@ class Call:
         return documents.parse(await self.read(), *roots)
 
     def check_new_key(self) -> None:
-        """Other keys, which the SpreadOSD front can create, can still be read and deleted."""
+        """Refuses a key that is not UTF-8. Those that SpreadOSD created can be read and deleted."""
         try:
             self.key.decode()
         except UnicodeDecodeError:

@@ -108,7 +108,7 @@ def write_condition(headers: Mapping[str, str]) -> Condition | None:
 
 
 def delete_condition(etag: str | None, size: int | None, modified: str | None) -> Condition | None:
-    """A missing object satisfies the condition, so that a deletion can be repeated."""
+    """Returns the condition. A missing object satisfies it, so that a deletion can be repeated."""
     if etag is None and size is None and modified is None:
         return None
     seconds = None if modified is None else _parse_any_date(modified)

@@ -46,7 +46,7 @@ class CopyChecksum:
 
 
 def parse_source(text: str) -> Target:
-    """Clients encode the header like a form value: + is a space, and slashes may be escaped."""
+    """Parses the header like a form value: + is a space, and slashes may be escaped."""
     source = parse_target(re.sub("^(/|%2[Ff])?", "/", text.replace("+", " ")))
     if source.bucket.startswith("arn:"):
         raise unsupported("An ARN as the copy source")
@@ -89,7 +89,7 @@ def result(root: str, source: ObjectInfo, copy: ObjectInfo | Part) -> Reply:
 
 
 async def keep_alive(copy: Coroutine[Any, Any, Reply]) -> Reply:
-    """As in Amazon S3, a long copy sends 200 and white space, and then its result or error."""
+    """Returns the reply. As in S3, a long copy sends 200 and white space before its outcome."""
     task = asyncio.create_task(copy)
     pieces = _while_running(task)
     if first := await anext(pieces, None):

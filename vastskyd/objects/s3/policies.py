@@ -61,7 +61,7 @@ def _strings(parent: dict[str, object], name: str) -> list[str]:
 
 
 def _any_of(texts: list[str], *, wildcards: bool) -> re.Pattern[str]:
-    """fnmatch's expressions do not backtrack exponentially."""
+    """Compiles the alternatives with fnmatch, whose expressions do not backtrack exponentially."""
     literal = r"\[" if wildcards else r"[\[*?]"
     return re.compile("|".join(fnmatch.translate(re.sub(literal, r"[\g<0>]", t)) for t in texts))
 

@@ -51,7 +51,7 @@ def _read_headers(request: web.BaseRequest) -> dict[str, str]:
 
 
 def _take_header_parameters(query: dict[str, str]) -> dict[str, str]:
-    """SDKs put the x-amz- headers of a presigned request into its query, where they are signed."""
+    """Removes and returns the x-amz- headers that SDKs put into a presigned request's query."""
     return {
         name.lower(): query.pop(name)
         for name in list(query)
@@ -60,7 +60,7 @@ def _take_header_parameters(query: dict[str, str]) -> dict[str, str]:
 
 
 def _drop_placeholder_checksum(parameters: dict[str, str], headers: dict[str, str]) -> None:
-    """When the JavaScript SDK presigns an upload, it adds the checksum of an empty body."""
+    """Drops the checksum of an empty body, which the JavaScript SDK adds to presigned uploads."""
     algorithm = parameters.get(_SDK_ALGORITHM, "CRC32")
     name = f"x-amz-checksum-{algorithm.lower()}"
     if name in parameters and algorithm in checksums.ALGORITHMS:
@@ -141,7 +141,7 @@ class _Handler:
     async def _check_path_style(
         self, method: str, target: Target, possible: tuple[str, ...]
     ) -> None:
-        """Read as path-style, a virtual-hosted request would act on another bucket."""
+        """Refuses a request that seems virtual-hosted, because it would act on another bucket."""
         is_hosted = not target.bucket and method in ("PUT", "POST", "DELETE")
         for name in possible:
             with contextlib.suppress(NoSuchBucketError):

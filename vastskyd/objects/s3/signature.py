@@ -161,7 +161,7 @@ def _canonical_headers(headers: Mapping[str, str], signed_headers: str) -> str:
 
 
 def _canonical_paths(path: str) -> tuple[str, ...]:
-    """Some clients, such as curl, sign the path as they send it. Both forms name the same key."""
+    """Returns the canonical path, and the path as sent, which clients such as curl sign."""
     if _UNRESERVED_PATH.fullmatch(path):
         return (path,)
     return quote(unquote_to_bytes(to_bytes(path))), path

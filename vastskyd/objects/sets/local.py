@@ -132,7 +132,7 @@ class LocalSet:
             raise CorruptError(f"File {name} is missing.") from None
 
     async def delete(self, names: Sequence[str]) -> None:
-        """A deletion that fails, or that a power failure undoes, leaves a file for the sweep."""
+        """Deletes the files. The sweep removes any that an error or a power failure leaves."""
         await self.call(self._delete, names)
 
     def _delete(self, names: Sequence[str]) -> None:

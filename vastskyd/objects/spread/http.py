@@ -46,7 +46,7 @@ class _Exchange:
         return await self._send_data(self._required(b"key"), self._version())
 
     async def direct(self) -> web.StreamResponse:
-        """The set is ignored, because a drain may have moved the data."""
+        """Sends a version's data. The set is ignored, because a drain may have moved the data."""
         match self.path.split(b"/", 2):
             case [_, vtime, key]:
                 return await self._send_data(key, Selector(vtime=_time(vtime)))

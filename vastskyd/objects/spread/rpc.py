@@ -63,7 +63,7 @@ class _Connection:
             self._busy = self._parser.pending_bytes > 0
 
     async def _serve_batch(self) -> None:
-        """A function of its own, so that an idle connection does not hold its last request."""
+        """Answers one batch. Returning frees it, so that an idle connection holds no request."""
         async with AsyncExitStack() as slot:
             for request in await self._receive(slot):
                 await self._respond(request)
@@ -125,7 +125,7 @@ class _Connection:
 async def serve_rpc(
     operations: Operations, listener: socket.socket, stop_wait_s: float
 ) -> AsyncIterator[None]:
-    """On exit, requests in progress get `stop_wait_s` to finish."""
+    """Serves RPC. On exit, requests in progress get `stop_wait_s` to finish."""
     connections: dict[asyncio.Task[None], _Connection] = {}
     large_messages = asyncio.Semaphore(LARGE_MESSAGES_MAX)
 

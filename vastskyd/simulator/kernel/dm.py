@@ -117,7 +117,7 @@ class DmBlock(Block):
         return self._is_named
 
     def below(self) -> tuple[Block, ...]:
-        """The devices of its table, each once."""
+        """Returns the devices of its table, each once."""
         if isinstance(self.table, LinearTable):
             return tuple(dict.fromkeys(block for block, _, _ in self.table.ranges))
         if isinstance(self.table, FakeMirror | FakePool | ThinTable):
@@ -467,8 +467,8 @@ class FakeDm:
                 self._check_clients_are_cut(leg)
 
     def _check_clients_are_cut(self, failed: LegName) -> None:
-        """An invariant: once all legs of a segment fail, md may acknowledge writes that only some
-        of them have. No client of the volume may learn of that."""
+        """Checks that the volume has no clients once all legs of a segment fail, because md may
+        then acknowledge writes that only some legs have."""
         steps = self._kernel.steps.get(failed.volume)
         if (steps is None or not steps.may_answer) and not self._has_users(failed):
             return

@@ -104,7 +104,7 @@ class FakeGateways:
         return tuple(versions.get((bucket, key), ()))
 
     def report(self, service: ObjectService, size_bytes: int) -> GatewayReport:
-        """A draining set moves one file for each report."""
+        """Returns the gateway's report. A draining set moves one file each time."""
         index, own = self.index(service), service.set_id
         is_draining = any(each.id == own and each.draining for each in service.config.sets)
         problem = ""

@@ -57,8 +57,8 @@ class ParityArray(FakeArray):
         return self.broken or self.journal.failed
 
     def fault(self, member: Member) -> bool:
-        """md fails any member, even one too many, and records that on the others and on the
-        journal (raid5_error)."""
+        """Fails any member, even one too many, and records that on the others and on the journal
+        (raid5_error)."""
         if member.state is MemberState.IN_SYNC and member is not self.journal.member:
             self.broken |= len(self.in_sync()) <= self.data_legs
         self.need_resync = 0
@@ -121,7 +121,7 @@ class ParityArray(FakeArray):
         return {row for row, lock in self._grain_locks.items() if lock.locked()}
 
     async def _read(self, grain: int) -> object:
-        """Only a complete array reads past the stripe cache (chunk_aligned_read)."""
+        """Reads a grain. Only a complete array bypasses the stripe cache (chunk_aligned_read)."""
         row, column = divmod(grain, self.data_legs)
         if not self.degraded() and (value := await self._read_chunk(row, column)) is not None:
             return value
@@ -190,7 +190,7 @@ class ParityArray(FakeArray):
         await self._to_all([m for m in self.members if m.number in bios], lambda m: bios[m.number])
 
     async def _write(self, bio: Bio) -> None:
-        """A row that is being synced bypasses the journal (r5l_write_stripe, STRIPE_SYNCING)."""
+        """Writes a grain. A syncing row bypasses the journal (r5l_write_stripe, STRIPE_SYNCING)."""
         row, column = divmod(bio.grain, self.data_legs)
         is_logged = row != self._syncing_row
         if self.clean:
@@ -350,7 +350,7 @@ class ParityArray(FakeArray):
         await super()._check()
 
     async def _differs(self, grain: int) -> bool:
-        """A repair trusts the data and rewrites the parity (handle_parity_checks5 and 6)."""
+        """Returns whether the parity is wrong. A repair rewrites it (handle_parity_checks5, 6)."""
         async with self._in_window(grain):
             try:
                 found = await self._read_row(grain, self.stripes.columns)

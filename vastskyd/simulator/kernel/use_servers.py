@@ -62,7 +62,7 @@ class FakeUseServers:
             raise DeviceError(f"the export server {name} is still running")
 
     def _end(self, name: str, process: ServerProcess) -> "asyncio.Task[None]":
-        """The process answers no more, but keeps the device open until its I/O has returned."""
+        """Stops the process, which keeps the device open until its I/O has returned."""
         for served in process.exports.values():
             served.closed = True
         self._host.network.changed.fire()

@@ -51,7 +51,7 @@ def fail_disk(cluster: LiveCluster, name: str) -> str:
 
 
 def add_disk(cluster: LiveCluster, name: str, found: str = "") -> str:
-    """`found` describes a foreign signature on the new disk."""
+    """Inserts a new disk. `found` describes a foreign signature on it."""
     host = _host(cluster, name)
     count = sum(owner == name for owner, _ in _disks(cluster).values())
     if count >= MAX_DISKS_PER_HOST:

@@ -129,7 +129,7 @@ def _handle(numbers: Sequence[int], handler: Callable[[int, object], None]) -> N
 
 
 def _ignore(number: int, frame: object) -> None:
-    """Unlike SIG_IGN, a handler is not inherited by child processes."""
+    """Ignores a signal. Unlike SIG_IGN, a handler is not inherited by child processes."""
 
 
 def _exit(number: int, frame: object) -> None:

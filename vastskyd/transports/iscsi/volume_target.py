@@ -42,8 +42,8 @@ class IscsiVolumes:
         await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=_key(volume.volume))
 
     async def disconnect(self, volume: VolumeId) -> None:
-        """Without an address of the volume's own, this also resets the connections of other
-        targets at the same port. Their initiators log in again."""
+        """Disconnects the initiators. Without an address of the volume's own, this also resets the
+        connections of other targets at the same port. Their initiators log in again."""
         if not configfs.MODULES.are_loaded():
             return
         act = partial(volume_configfs.refuse_logins, volume)

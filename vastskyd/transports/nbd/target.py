@@ -96,8 +96,8 @@ class QemuExports:
         return [_head_of(path) for path in self._sockets() if not is_use_server(path.parent.name)]
 
     def _sockets(self) -> list[Path]:
-        """The kernel's socket list is used, since a server keeps running when its socket file is
-        removed."""
+        """Returns the QMP sockets from the kernel's list, since a server outlives its socket
+        file."""
         ours = f"{self._directories}/"
         found = {path for path in listening() if path.startswith(ours) and path.endswith("/qmp")}
         return sorted(map(Path, found))
@@ -327,8 +327,8 @@ async def _threads(qmp: Qmp) -> list[str]:
 
 
 async def _add_export(qmp: Qmp, export: Export, device: str, *, write_back: bool = False) -> None:
-    """The thread is named each time, because a node returns to the main thread when its export is
-    removed (block.c, bdrv_root_unref_child)."""
+    """Adds the export. The thread is named each time, because a node returns to the main thread
+    when its export is removed (block.c, bdrv_root_unref_child)."""
     command = qmp_commands.add_export(export, write_back=write_back)
     wanted = io_threads.thread_id(device)
     await _execute(qmp, io_threads.in_thread(command, wanted, await _threads(qmp)))

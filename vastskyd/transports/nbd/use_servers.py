@@ -60,9 +60,9 @@ class QemuUseServers(QemuExports):
         return port
 
     async def stop(self, name: str) -> None:
-        """QEMU closes its monitor's socket after its last request has completed (main in
-        storage-daemon/qemu-storage-daemon.c). If it is killed, the kernel closes the socket after
-        the last thread has returned from its I/O."""
+        """Stops the server if its socket is open. QEMU closes its monitor's socket after its last
+        request has completed (main in storage-daemon/qemu-storage-daemon.c). If it is killed, the
+        kernel closes the socket after the last thread has returned from its I/O."""
         self._deaths.forget(NodeId(name))
         if listens(self._socket(NodeId(name))):
             await self.stop_server(NodeId(name))

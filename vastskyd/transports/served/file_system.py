@@ -19,8 +19,8 @@ def problem(volume: ServedVolume, proc: Path, sys: Path) -> str:
 
 
 def _ext4_errors(volume: ServedVolume, sys: Path) -> str:
-    """In some kernels, an error stops ext4 without changing its mount options (ext4_handle_error
-    in fs/ext4/super.c). e2fsck resets the count."""
+    """Describes ext4's recorded errors. In some kernels, an error stops ext4 without changing its
+    mount options (ext4_handle_error in fs/ext4/super.c). e2fsck resets the count."""
     with suppress(OSError):  # another type of file system
         if int((sys / "fs/ext4" / Path(volume.device).name / "errors_count").read_bytes()):
             return "has errors, which the head's kernel log shows"
@@ -45,8 +45,8 @@ def _mount_state(volume: ServedVolume, proc: Path) -> str:
 
 
 def _is_shut_down(xfs_root: Path) -> bool:
-    """XFS shows a shutdown only by failing system calls. stat(2) of its root directory needs no I/O
-    and no lock (xfs_vn_getattr in fs/xfs/xfs_iops.c), so it also returns while I/O is held."""
+    """Returns whether XFS has shut down, which only failing calls show. stat(2) of its root needs
+    no I/O or lock (xfs_vn_getattr in fs/xfs/xfs_iops.c), so it returns while I/O is held."""
     try:
         xfs_root.stat()
     except OSError as error:

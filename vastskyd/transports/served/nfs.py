@@ -22,7 +22,7 @@ def exports(volume: ServedVolume) -> str:
 
 
 def _client(allowed: NfsNetwork) -> str:
-    """With fsid=0, file handles do not depend on the head's device numbers."""
+    """Returns an exports(5) entry. With fsid=0, file handles do not depend on device numbers."""
     access = "ro" if allowed.read_only else "rw"
     squash = "root_squash" if allowed.root_squash else "no_root_squash"
     # For /0, nfs-utils shifts a 32-bit mask by 32 (init_netmask4 in support/export/client.c).

@@ -20,7 +20,7 @@ def unit(step: str, volume: VolumeId) -> str:
 
 
 def has_namespace(volume: ServedVolume) -> bool:
-    """An object store's units must reach the other heads, whatever network their address is in."""
+    """Returns whether to use a network namespace. Object stores must reach all heads, so do not."""
     serving = volume.serving
     return serving.mount is not None and bool(serving.address) and volume.objects is None
 
@@ -96,8 +96,8 @@ def files(volume: ServedVolume, directory: str) -> dict[str, str]:
 
 
 def _mount_options(share: Share | None) -> str:
-    """Samba's `sync always` covers only plain writes: not creations, renames, truncations or
-    server-side copies. A remount can change `sync`, but not `dirsync`."""
+    """Returns the mount options. Samba's `sync always` covers only plain writes: not creations,
+    renames, truncations or server-side copies. A remount can change `sync`, but not `dirsync`."""
     if share is None:
         return "nosuid,nodev"
     return f"nosuid,nodev,dirsync,{'sync' if share.smb else 'async'}"

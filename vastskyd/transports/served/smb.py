@@ -130,6 +130,6 @@ def _account(name: str, uid: int, gid: int) -> str:
 
 
 def _password_entry(user: ShareUser) -> str:
-    """See smbpasswd(5). There is no LAN Manager hash, and the password does not expire. A change
-    time of zero would mean that the user must change it."""
+    """Returns a line of smbpasswd(5). There is no LAN Manager hash, and the password does not
+    expire. A change time of zero would mean that the user must change it."""
     return f"{user.name}:{user.uid}:{'X' * 32}:{user.nt_hash.upper()}:[UX         ]:LCT-00000001:\n"

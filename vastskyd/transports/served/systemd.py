@@ -36,7 +36,7 @@ class Systemd:
                 await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 1, 5))  # 1: no process
 
     async def reset_failed(self, units: Sequence[str]) -> None:
-        """Also resets the units' start limits."""
+        """Resets the units' failed states and start limits."""
         if units:
             command = ("systemctl", "reset-failed", "--", *units)
             await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 1))  # 1: not loaded

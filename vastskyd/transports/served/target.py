@@ -109,7 +109,7 @@ class ServedVolumes:
         return await self._objects(volume).locate(bucket, key)
 
     def _has_lost_link(self, volume: ServedVolume, states: Mapping[str, UnitState]) -> bool:
-        """The kernel deletes an ipvlan link with its parent, as when a bond is restarted."""
+        """Returns whether the ipvlan link was deleted with its parent, as when a bond restarts."""
         for unit in plan.tickler(volume):
             with suppress(OSError):  # the process does not run
                 links = (

@@ -42,7 +42,7 @@ def sockets(
 
 
 def _endpoint(field: str) -> tuple[bytes, int]:
-    """The kernel prints an address as 32-bit words in the host's byte order."""
+    """Parses an address and port. The kernel prints 32-bit words in the host's byte order."""
     words, _, port = field.partition(":")
     address = b"".join(
         int(words[at : at + 8], 16).to_bytes(4, sys.byteorder) for at in range(0, len(words), 8)

@@ -58,7 +58,7 @@ def create(replace: bool, as_json: bool) -> None:
 
 
 def _print(new: views.NewKey, *, as_json: bool) -> None:
-    """The cluster must not get a key that its user has not received."""
+    """Prints and flushes the key, so that its user has it before the cluster does."""
     try:
         if as_json:
             print_json(new)

@@ -138,7 +138,7 @@ def _attach(client: "Client", name: str, me: str) -> Job | None:
 
 
 def _check_user(view: views.VolumeView, me: str) -> None:
-    """Only an administrator can decide that this host may join other users."""
+    """Raises BusyError unless this host is a user: only an administrator may add one."""
     if any(user.node == me for user in view.users):
         return
     raise BusyError(

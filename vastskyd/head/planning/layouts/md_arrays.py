@@ -127,7 +127,7 @@ class MdLayout(SegmentLayout):
     def tear_down(
         self, volume: VolumeId, observed: ObservedDevices, segment: int | None = None
     ) -> tuple[DeviceAction, ...]:
-        """A journal stays until its parity array has stopped."""
+        """Stops the arrays. A journal stays until its parity array has stopped."""
         if segment is None:
             numbers = {number for owner, number in observed.arrays if owner == volume}
             numbers -= observed.parity_arrays(volume).keys()

@@ -93,9 +93,9 @@ class ParityLayout(MdLayout):
             draft.actions += [add_member(segment, array, leg) for leg in waiting[:1]]
 
     def may_drop(self, segment: ObservedSegment, extent: ExtentId) -> bool:
-        """Unlike raid1, md fails any member, and the array then does not assemble again
-        (drivers/md/raid5.c, raid5_error). So a quorum must work now. While too many legs are
-        unreachable, all of them stay, and I/O resumes with whichever returns first."""
+        """Returns whether a quorum works without the leg. Unlike with raid1, md fails any member,
+        and the array then does not assemble again (drivers/md/raid5.c, raid5_error). While too many
+        legs are unreachable, all stay, and I/O resumes with whichever returns first."""
         parity = _parity(segment)
         if extent in segment.active():
             rest = [other for other in segment.working() if other != extent]

@@ -49,12 +49,10 @@ class Raid1(MdLayout):
         _add_legs(draft, segment, array)
 
     def may_drop(self, segment: ObservedSegment, extent: ExtentId) -> bool:
-        """The remaining legs must be a write quorum.
-
-        md acknowledges a flush that failed on a leg, and records nothing (drivers/md/md.c,
+        """Returns whether the head may drop the leg. The remaining legs must be a write quorum. md
+        acknowledges a flush that failed on a leg, and records nothing (drivers/md/md.c,
         md_end_flush). A leg that may lack flushed writes must therefore leave the set first, or the
-        next head could resync from it.
-        """
+        next head could resync from it."""
         in_sync = segment.in_state(LegState.IN_SYNC)
         joining = segment.in_state(LegState.JOINING)
         if extent not in in_sync and extent not in joining:
