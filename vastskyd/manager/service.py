@@ -30,6 +30,7 @@ from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.early_requests import answer_after_reports
 from vastskyd.manager.event_log import log_event
 from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES
+from vastskyd.manager.job_table import JOB_TYPES
 from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
@@ -353,6 +354,7 @@ class Manager:
             new_token=self._clock.new_token,
             certify=certify,
             extensions=EXTENSIONS,
+            job_types=JOB_TYPES,
             job_timers=self._job_timers,
             condition_timers=self._condition_timers,
             answered=self._probes.answered,

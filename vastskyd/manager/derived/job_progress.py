@@ -1,17 +1,15 @@
 """Derives the progress of running jobs, and what each is doing or waiting for.
 
-Neither is stored. Each job kind has one function in _PROGRESS, and every running job has a message.
+Neither is stored. Every running job has a message.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Final
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import msgspec
 
 from vastskyd.manager.derived.uses import shared_job_progress
 from vastskyd.manager.features.backups.progress import missing_head, queue_note, run_progress
-from vastskyd.manager.features.backups.state import JOB_KINDS
 from vastskyd.manager.features.backups.tasks import own_volume
 from vastskyd.manager.features.objects.rules import job_awaits
 from vastskyd.manager.features.objects.state import part_name, store_of
@@ -20,12 +18,11 @@ from vastskyd.manager.rules.attachment import is_interrupted
 from vastskyd.manager.rules.attachment_states import awaited_source, fenced_legs
 from vastskyd.manager.rules.balance import moves_of
 from vastskyd.manager.rules.copy_changes import missing_bytes, wait_for_space
-from vastskyd.manager.rules.disk_retirement import retirement_progress
 from vastskyd.manager.rules.maintenance import maintenance_progress
-from vastskyd.manager.rules.managers import change_progress
 from vastskyd.manager.rules.scrub import scrub_progress
 from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.job_types import Progress
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
 from vastskyd.manager.state.marks import new_legs, targets_of
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
@@ -50,15 +47,12 @@ _RATE_AFTER_S = 1.0
 _LONG_S = 60.0
 _DISKS_NAMED_MAX = 2
 
-Progress = tuple[int, str]
-"""The bytes that are done, and the current activity or obstacle."""
-
 
 def with_progress(context: PlanningContext, job: Job) -> Job:
     """Returns the job with its current progress. A message that a rule has stored is kept."""
     if job.state is not JobState.RUNNING:
         return job
-    done_bytes, message = _PROGRESS[job.kind](context, job)
+    done_bytes, message = context.job_types[job.kind].progress(context, job)
     done_bytes = min(done_bytes, job.total_bytes)
     zeroing = _zeroing_rate(context, job)
     rate_bytes, expected_end_s = zeroing or _rate(context, job, done_bytes)
@@ -89,7 +83,7 @@ def _zeroing_rate(context: PlanningContext, job: Job) -> tuple[int, float] | Non
         return None
     left_bytes, rates = Counter[DiskId](), dict[DiskId, int]()
     segments = volume.growing if job.kind is JobKind.GROW else volume.segments
-    for extent, done_bytes, rate_bytes in _extent_progress(context, _new_extents(volume, segments)):
+    for extent, done_bytes, rate_bytes in _extent_progress(context, new_extents(volume, segments)):
         if done_bytes < extent.length_bytes:
             left_bytes[extent.disk] += extent.length_bytes - done_bytes
             rates[extent.disk] = max(rate_bytes, rates.get(extent.disk, 0))
@@ -119,7 +113,7 @@ def _extents_of(segments: Iterable[Segment]) -> list[ExtentId]:
     return [leg.extent for segment in segments for leg in segment.legs]
 
 
-def _new_extents(volume: Volume, segments: Sequence[Segment]) -> list[ExtentId]:
+def new_extents(volume: Volume, segments: Sequence[Segment]) -> list[ExtentId]:
     """Returns the extents of the segments and of their journals."""
     journals = [volume.segment(each.parity.journal) for each in segments if each.parity]
     return _extents_of((*segments, *journals))
@@ -155,7 +149,7 @@ def _preparation(context: PlanningContext, extents: Iterable[ExtentId]) -> Progr
     return done_bytes, waiting_for_disks(context, pending) or preparing
 
 
-def _preparing(context: PlanningContext, extents: Sequence[ExtentId]) -> str:
+def preparation_note(context: PlanningContext, extents: Sequence[ExtentId]) -> str:
     """Like `_preparation`, for jobs that count other bytes: the message shows the progress."""
     message, found = _preparation(context, extents)[1], list(_extent_progress(context, extents))
     if not message or not any(rate_bytes for _, _, rate_bytes in found):
@@ -164,7 +158,7 @@ def _preparing(context: PlanningContext, extents: Sequence[ExtentId]) -> str:
     return f"{message}; {format_size(left_bytes)} remaining to be zeroed"
 
 
-def _head_obstacle(context: PlanningContext, volume: Volume) -> str:
+def head_obstacle(context: PlanningContext, volume: Volume) -> str:
     """Returns why no head can work on the volume now; empty if its head can."""
     attachment = volume.attachment
     if attachment is None:
@@ -202,9 +196,9 @@ def _fencing(context: PlanningContext, volume: Volume, epoch: int) -> str:
     )
 
 
-def _waiting_for_head(context: PlanningContext, volume: Volume, action: str) -> str:
+def waiting_for_head(context: PlanningContext, volume: Volume, action: str) -> str:
     head = "its head" if volume.attachment is None else volume.attachment.head
-    return _head_obstacle(context, volume) or f"waiting for {head} to {action}"
+    return head_obstacle(context, volume) or f"waiting for {head} to {action}"
 
 
 def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) -> str:
@@ -212,18 +206,16 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
     statuses = leg_statuses(context, volume)
     found = [statuses[extent] for extent in extents if extent in statuses]
     running = [each.extent for each in found if each.condition is LegCondition.RECOVERING]
-    if obstacle := waiting_for_disks(context, running or extents) or _head_obstacle(
-        context, volume
-    ):
+    if obstacle := waiting_for_disks(context, running or extents) or head_obstacle(context, volume):
         return obstacle
     if disks := {disk_name(disk) for disk in map(context.records.disk_of, running) if disk}:
         many = len(disks) > _DISKS_NAMED_MAX
         return f"copying to {_hosts(context, running) if many else ', '.join(sorted(disks))}"
-    if preparing := _preparing(context, extents):
+    if preparing := preparation_note(context, extents):
         return preparing
     if sum(each.condition is LegCondition.ACTIVE for each in found) == len(extents):
-        return _waiting_for_head(context, volume, "confirm the new set of legs")
-    return _waiting_for_head(context, volume, f"start copying; {_rebuild_limit(context)}")
+        return waiting_for_head(context, volume, "confirm the new set of legs")
+    return waiting_for_head(context, volume, f"start copying; {_rebuild_limit(context)}")
 
 
 def _rebuild_limit(context: PlanningContext) -> str:
@@ -233,62 +225,62 @@ def _rebuild_limit(context: PlanningContext) -> str:
 # --- the kinds of jobs ------------------------------------------------------------------------
 
 
-def _create(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    return _preparation(context, _new_extents(volume, volume.segments))
+def create_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    return _preparation(context, new_extents(volume, volume.segments))
 
 
-def _grow(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+def grow_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     if volume.queued_bytes and (source := source_of(context, volume)) is not None:
         return 0, f"waiting until volume {volume.name} has been copied from {source.name}"
     if not is_growing(volume):
-        return job.total_bytes, _waiting_for_head(context, volume, "extend the device")
-    done_bytes, message = _preparation(context, _new_extents(volume, volume.growing))
-    return done_bytes, message or _waiting_for_head(context, volume, "create the thin pool")
+        return job.total_bytes, waiting_for_head(context, volume, "extend the device")
+    done_bytes, message = _preparation(context, new_extents(volume, volume.growing))
+    return done_bytes, message or waiting_for_head(context, volume, "create the thin pool")
 
 
-def _attach_or_detach(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+def attachment_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     if volume.uses and (message := shared_job_progress(context, job, volume)):
         return 0, message
     on = volume.attachment
     is_fencing = on is not None and on.state is AttachmentState.FENCING
     if on and is_fencing and (source := awaited_source(context, volume, on.epoch)):
         return 0, _waiting_for_source(context, job, volume, source)
-    return 0, _waiting_for_head(context, volume, f"{job.kind} volume {volume.name}")
+    return 0, waiting_for_head(context, volume, f"{job.kind} volume {volume.name}")
 
 
-def _delete(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+def delete_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     """Only the deletion of a share or an object store waits."""
     if (store := store_of(context.records, volume)) is not None:
         volume = next((v for v in store.volumes(context.records) if v.user_attachment()), volume)
-    return 0, _waiting_for_head(context, volume, f"detach volume {volume.name}")
+    return 0, waiting_for_head(context, volume, f"detach volume {volume.name}")
 
 
-def _share(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+def share_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     if volume.attachment is None:
-        return _create(context, job, volume)
+        return create_progress(context, job, volume)
     is_new = volume.serving and volume.serving.mount and volume.serving.mount.create
     action = "create the file system" if is_new else "serve the share"
-    return job.total_bytes, _waiting_for_head(context, volume, action)
+    return job.total_bytes, waiting_for_head(context, volume, action)
 
 
-def _store(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+def store_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     store = store_of(context.records, volume)
     for each in () if store is None else job_awaits(context, job, store, volume):
         what = part_name(store, each) if store else ""
         if each.attachment is None:
-            return 0, f"{what}: {_create(context, job, each)[1]}"
+            return 0, f"{what}: {create_progress(context, job, each)[1]}"
         is_new = each.serving and each.serving.mount and each.serving.mount.create
         is_up = not part_state(context, each)[1]
         verb = "format" if is_new else "apply the settings of" if is_up else "start"
-        return 0, _waiting_for_head(context, each, f"{verb} {what}")
+        return 0, waiting_for_head(context, each, f"{verb} {what}")
     return 0, ""
 
 
-def _drain(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+def drain_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     store = store_of(context.records, volume)
     own = None if store is None else store.set_on(volume.id)
     if own is None or own.deleting:
-        return job.total_bytes, _waiting_for_head(context, volume, f"detach volume {volume.name}")
+        return job.total_bytes, waiting_for_head(context, volume, f"detach volume {volume.name}")
     report, why = current_report(context, volume), part_state(context, volume)[1]
     if why or report is None or not report.configured:
         return 0, f"waiting for set {own.id}: {why or 'its gateway is being configured'}"
@@ -296,23 +288,23 @@ def _drain(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     return max(0, job.total_bytes - report.undrained_bytes), message
 
 
-def _snapshot(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    preparing = _preparing(context, _new_extents(volume, volume.growing))
+def snapshot_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    preparing = preparation_note(context, new_extents(volume, volume.growing))
     report = pool_report(context, volume)
     obstacle = "" if report is None else snapshot_obstacle(report, volume.size_bytes)
     if preparing and (obstacle or not has_metadata(volume)):
         return 0, preparing
     action = f"update the thin pool: {obstacle}" if obstacle else "update the thin pool"
-    return 0, _waiting_for_head(context, volume, action)
+    return 0, waiting_for_head(context, volume, action)
 
 
 def _waiting_for_source(context: PlanningContext, job: Job, clone: Volume, source: Volume) -> str:
     if is_pending(context, clone):
-        return f"source {source.name}: {_snapshot(context, job, source)[1]}"
-    return f"source {source.name}: {_waiting_for_head(context, source, 'export the clone')}"
+        return f"source {source.name}: {snapshot_progress(context, job, source)[1]}"
+    return f"source {source.name}: {waiting_for_head(context, source, 'export the clone')}"
 
 
-def _rebuild(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+def rebuild_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     status = leg_statuses(context, volume).get(job.extent)
     done_bytes = 0 if status is None else status.done_bytes
     if status is not None and status.condition is LegCondition.ACTIVE:
@@ -320,26 +312,26 @@ def _rebuild(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     return done_bytes, _copying(context, volume, [job.extent])
 
 
-def _change(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+def copy_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     done_bytes = max(0, job.total_bytes - missing_bytes(context, volume))
     if shortage := wait_for_space(context, volume):
         return done_bytes, f"it {shortage}"
     source = source_of(context, volume)
     if source is not None and is_pending(context, volume):
         return done_bytes, _waiting_for_source(context, job, volume, source)
-    if source is not None and (obstacle := _head_obstacle(context, source)):
+    if source is not None and (obstacle := head_obstacle(context, source)):
         return done_bytes, obstacle
     legs = [leg for each in volume.active_segments() for leg in each.all_legs()]
     if filling := [leg.extent for leg in legs if leg.state is LegState.REBUILDING]:
         return done_bytes, _position(volume) + _copying(context, volume, filling)
     is_idle = not any(each.change for each in volume.segments)
     if is_idle and any(each.layout for each in volume.segments):
-        return done_bytes, _head_obstacle(context, volume) or f"queued: {_rebuild_limit(context)}"
+        return done_bytes, head_obstacle(context, volume) or f"queued: {_rebuild_limit(context)}"
     extents = [leg.extent for leg in legs] + _extents_of(volume.growing)
     return done_bytes, (
-        ("" if volume.attachment is None else _head_obstacle(context, volume))
+        ("" if volume.attachment is None else head_obstacle(context, volume))
         or waiting_for_disks(context, extents)
-        or _preparing(context, extents)
+        or preparation_note(context, extents)
         or f"waiting for {_hosts(context, extents)} to record the new set of legs"
     )
 
@@ -350,14 +342,14 @@ def _position(volume: Volume) -> str:
     return f"segment {total - left + 1} of {total}: " if left and total > 1 else ""
 
 
-def _scrub(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+def scrubbing_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     done_bytes, message = scrub_progress(context, job)
     action = "checking the parity" if volume.journals else "comparing the copies"
-    return done_bytes, _head_obstacle(context, volume) or message or action
+    return done_bytes, head_obstacle(context, volume) or message or action
 
 
-def _moving(context: PlanningContext, job: Job) -> Progress:
-    """The job's record counts a move as done when it is marked."""
+def move_progress(context: PlanningContext, job: Job) -> Progress:
+    """Describes the moves of legs. The job's record counts a move as done when it is marked."""
     moves, done_bytes = moves_of(context, job), job.done_bytes
     copying, others = [], []
     for volume, segment in moves:
@@ -373,13 +365,13 @@ def _moving(context: PlanningContext, job: Job) -> Progress:
         if new:
             copying.append(f"volume {volume.name}: {_copying(context, volume, new)}")
         else:
-            others.append(_waiting_for_head(context, volume, f"move a leg of {volume.name}"))
+            others.append(waiting_for_head(context, volume, f"move a leg of {volume.name}"))
     more = f" ({len(moves)} moves are in progress)" if len(moves) > 1 else ""
     planning = context.balancing.waits.get(job.id) or "choosing the next legs to move"
     return max(0, done_bytes), next(iter(copying + others), planning) + more
 
 
-def _enrol(context: PlanningContext, job: Job) -> Progress:
+def enrol_progress(context: PlanningContext, job: Job) -> Progress:
     disk = context.records.disks.get(DiskId(job.subject))
     if disk is None:
         return 0, ""
@@ -387,12 +379,12 @@ def _enrol(context: PlanningContext, job: Job) -> Progress:
     return 0, waiting_for_nodes(context, [disk.node]) or writing
 
 
-def _maintain(context: PlanningContext, job: Job) -> Progress:
+def maintain_progress(context: PlanningContext, job: Job) -> Progress:
     done_bytes, message = maintenance_progress(context, job)
     return done_bytes, waiting_for_nodes(context, [NodeId(job.subject)]) or message
 
 
-def _backup(context: PlanningContext, job: Job) -> Progress:
+def backup_progress(context: PlanningContext, job: Job) -> Progress:
     task = context.records.backup_tasks[job.id]
     volume = own_volume(context, task)
     if task.head is None and not task.outcome and (queued := queue_note(context, task)):
@@ -401,46 +393,23 @@ def _backup(context: PlanningContext, job: Job) -> Progress:
         if task.head is None:
             return 0, missing_head(context, task)
         done_bytes, message = run_progress(context, task)
-        return done_bytes, (volume and _head_obstacle(context, volume)) or message
+        return done_bytes, (volume and head_obstacle(context, volume)) or message
     if task.outcome:
-        return job.total_bytes, _waiting_for_head(context, volume, "detach the volume")
+        return job.total_bytes, waiting_for_head(context, volume, "detach the volume")
     if job.kind is not JobKind.RESTORE:
-        return _snapshot(context, job, volume)
-    preparing = _preparing(context, _new_extents(volume, volume.segments))
-    return 0, preparing or _waiting_for_head(context, volume, "attach the volume")
+        return snapshot_progress(context, job, volume)
+    preparing = preparation_note(context, new_extents(volume, volume.segments))
+    return 0, preparing or waiting_for_head(context, volume, "attach the volume")
 
 
 _Describe = Callable[[PlanningContext, Job], Progress]
 
 
-def _of_volume(describe: Callable[[PlanningContext, Job, Volume], Progress]) -> _Describe:
+def of_volume(describe: Callable[[PlanningContext, Job, Volume], Progress]) -> _Describe:
+    """Adapts a progress function that needs the job's volume."""
+
     def progress(context: PlanningContext, job: Job) -> Progress:
         volume = context.records.volumes.get(VolumeId(job.subject))
         return (0, "") if volume is None else describe(context, job, volume)
 
     return progress
-
-
-_PROGRESS: Final[Mapping[JobKind, _Describe]] = {
-    JobKind.ENROL: _enrol,
-    JobKind.RETIRE: retirement_progress,
-    JobKind.CREATE: _of_volume(_create),
-    JobKind.DELETE: _of_volume(_delete),
-    JobKind.ATTACH: _of_volume(_attach_or_detach),
-    JobKind.DETACH: _of_volume(_attach_or_detach),
-    JobKind.REBUILD: _of_volume(_rebuild),
-    JobKind.SCRUB: _of_volume(_scrub),
-    JobKind.CHANGE: _of_volume(_change),
-    JobKind.REBALANCE: _moving,
-    JobKind.RELOCATE: _moving,
-    JobKind.GROW: _of_volume(_grow),
-    JobKind.SNAPSHOT: _of_volume(_snapshot),
-    JobKind.CLONE: _of_volume(_change),
-    JobKind.SHARE: _of_volume(_share),
-    JobKind.STORE: _of_volume(_store),
-    JobKind.REVOKE: _of_volume(_store),
-    JobKind.DRAIN: _of_volume(_drain),
-    **dict.fromkeys(JOB_KINDS.values(), _backup),
-    JobKind.MAINTAIN: _maintain,
-    JobKind.MANAGE: lambda context, job: (0, change_progress(context)),
-}

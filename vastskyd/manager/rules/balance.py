@@ -18,6 +18,7 @@ from vastskyd.manager.state.absences import describe_absences, is_down
 from vastskyd.manager.state.balancing import Sweep
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.disk_classes import is_outside_class
+from vastskyd.manager.state.job_types import CANCELLED
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.marks import has_marks, moving_segments, targets_of
 from vastskyd.manager.state.shortage import join_names
@@ -93,13 +94,13 @@ def _moves_home(context: PlanningContext, volume: Volume, segment: Segment) -> b
     )
 
 
-def cancel_moves(context: PlanningContext, job: Job, why: str) -> None:
+def cancel_moves(context: PlanningContext, job: Job) -> None:
     """Cancels the job and its unfinished moves. Legs that have moved stay where they are."""
     for known, segment in moves_of(context, job):
         volume = context.records.volumes[known.id]
         if any(each.index == segment.index for each in volume.active_segments()):
             abandon(context, volume, volume.segment(segment.index))
-    context.fail_job(job, CancelledError(why))
+    context.fail_job(job, CancelledError(CANCELLED))
 
 
 def left_out_notes(sweep: Sweep) -> tuple[str, ...]:

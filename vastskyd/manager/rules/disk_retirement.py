@@ -9,6 +9,7 @@ import msgspec
 from vastskyd.manager.rules.disk_discovery import remember_retired
 from vastskyd.manager.rules.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.job_types import CANCELLED
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
@@ -163,7 +164,7 @@ def remove_disk(context: PlanningContext, disk: Disk, message: str) -> None:
     context.event(Severity.INFO, "disk-retired", disk.id, f"{disk_name(disk)} is retired")
 
 
-def cancel_retirement(context: PlanningContext, job: Job, why: str) -> None:
+def cancel_retirement(context: PlanningContext, job: Job) -> None:
     """Cancels the retirement. Legs that have moved stay where they are."""
     disk = context.records.disks.get(DiskId(job.subject))
     if disk is None:
@@ -171,7 +172,7 @@ def cancel_retirement(context: PlanningContext, job: Job, why: str) -> None:
             f"job {job.id} cannot be cancelled now: the disk is retired",
             hint=f"enrol it again: `vastskyctl disk enrol {job.about} --wipe`",
         )
-    context.fail_job(job, CancelledError(why))
+    context.fail_job(job, CancelledError(CANCELLED))
     if disk.state is DiskState.DRAINING:
         context.records.put(msgspec.structs.replace(disk, state=DiskState.ONLINE))
     message = f"{disk_name(disk)} stays in use: its retirement was cancelled"

@@ -9,6 +9,7 @@ from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX, Transaction
 from vastskyd.manager.state.extension import Extension
 from vastskyd.manager.state.free_spaces import FreeSpaces, UsableSpaces, location
+from vastskyd.manager.state.job_types import JobType
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.placement import (
@@ -112,6 +113,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     new_token: Callable[[int], str]
     certify: Callable[[CertificateOrder], KeyPair] = _without_keys
     extensions: "tuple[Extension[PlanningContext], ...]" = ()
+    job_types: "Mapping[JobKind, JobType[PlanningContext]]" = {}
     job_timers: dict[tuple[JobId, str], float] = {}
     condition_timers: dict[tuple[VolumeId, str], tuple[str, float]] = {}
     answered: Mapping[NodeId, float] = {}
@@ -255,6 +257,16 @@ class PlanningContext(msgspec.Struct, frozen=True):
                 hint=error.hint[:TEXT_LENGTH_MAX],
             )
         )
+
+    def instant_job(self, kind: JobKind, subject: str, about: str, message: str) -> Job:
+        """Records a job that is done already, for a request that leaves nothing to wait for."""
+        job = self.start_job(kind, subject, about)
+        self.end_job(job, message)
+        return self.records.jobs[job.id]
+
+    def all_running_jobs(self, *kinds: JobKind) -> list[Job]:
+        jobs = self.records.jobs.values()
+        return [job for job in jobs if job.state is JobState.RUNNING and job.kind in kinds]
 
     def running_jobs(self, *kinds: JobKind, subject: str, node: str = "") -> list[Job]:
         """With `node`, returns the jobs of that user of a shared volume instead."""

@@ -1,0 +1,64 @@
+"""Defines each kind of job of the block layer."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from vastskyd.manager.commands import jobs
+from vastskyd.manager.commands.managers import cancel_change
+from vastskyd.manager.derived import job_progress as progress
+from vastskyd.manager.derived.job_progress import of_volume
+from vastskyd.manager.features.backups.state import JOB_KINDS
+from vastskyd.manager.rules.balance import cancel_moves
+from vastskyd.manager.rules.disk_retirement import cancel_retirement, retirement_progress
+from vastskyd.manager.rules.managers import change_progress
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.job_types import JobType
+from vastskyd.model.cluster.jobs import JobKind
+
+_STORED = "the store's settings are stored already; revert the change instead"
+
+JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
+    JobKind.ENROL: JobType(
+        progress.enrol_progress,
+        "an enrolment cannot be cancelled: its host may have started writing",
+    ),
+    JobKind.RETIRE: JobType(retirement_progress, cancel_retirement),
+    JobKind.CREATE: JobType(of_volume(progress.create_progress), jobs.cancel_create),
+    JobKind.DELETE: JobType(of_volume(progress.delete_progress), "a deletion cannot be cancelled"),
+    JobKind.ATTACH: JobType(of_volume(progress.attachment_progress), jobs.cancel_attach),
+    JobKind.DETACH: JobType(
+        of_volume(progress.attachment_progress),
+        "a detach cannot be cancelled: its head may have started; attach it again",
+    ),
+    JobKind.REBUILD: JobType(
+        of_volume(progress.rebuild_progress),
+        "a rebuild cannot be cancelled: it would start again while a leg is missing",
+    ),
+    JobKind.SCRUB: JobType(of_volume(progress.scrubbing_progress), jobs.cancel_scrubbing),
+    JobKind.CHANGE: JobType(
+        of_volume(progress.copy_progress),
+        "a change cannot be cancelled; to revert it, set the previous"
+        " layout and number of copies or legs again",
+    ),
+    JobKind.REBALANCE: JobType(progress.move_progress, cancel_moves),
+    JobKind.RELOCATE: JobType(progress.move_progress, cancel_moves),
+    JobKind.GROW: JobType(of_volume(progress.grow_progress), jobs.cancel_growth),
+    JobKind.SNAPSHOT: JobType(
+        of_volume(progress.snapshot_progress),
+        "a snapshot cannot be cancelled, but it can be deleted",
+    ),
+    JobKind.CLONE: JobType(
+        of_volume(progress.copy_progress),
+        "copying a clone cannot be cancelled; delete the clone instead",
+    ),
+    JobKind.MAINTAIN: JobType(progress.maintain_progress, jobs.cancel_maintenance),
+    JobKind.MANAGE: JobType(lambda context, _: (0, change_progress(context)), cancel_change),
+    JobKind.SHARE: JobType(
+        of_volume(progress.share_progress),
+        "the share's settings are stored already; change or delete the share instead",
+    ),
+    JobKind.STORE: JobType(of_volume(progress.store_progress), _STORED),
+    JobKind.REVOKE: JobType(of_volume(progress.store_progress), _STORED),
+    JobKind.DRAIN: JobType(of_volume(progress.drain_progress), jobs.cancel_drain),
+    **dict.fromkeys(JOB_KINDS.values(), JobType(progress.backup_progress, jobs.cancel_backup)),
+}
