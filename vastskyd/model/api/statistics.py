@@ -5,13 +5,6 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Duration, Record
 
 
-class ShowStatistics(UserRequest):
-    """Reads the counters of an attached volume from its head. Answer: VolumeStatistics.
-    ConflictError: the volume is not attached. UnreachableError: its head does not answer."""
-
-    volume: str
-
-
 class VolumeStatistics(Record):
     """The kernel's counters for an attached volume. Two samples of one epoch give rates."""
 
@@ -40,3 +33,12 @@ class VolumeStatistics(Record):
     thin pool, or if the pool cannot be read now."""
     snapshot_bytes: int | None = None
     """The space in the thin pool that only snapshots use; none whenever `data_bytes` is."""
+
+
+class ShowStatistics(UserRequest):
+    """Reads the counters of an attached volume from its head.
+    ConflictError: the volume is not attached. UnreachableError: its head does not answer."""
+
+    ANSWER = VolumeStatistics
+
+    volume: str

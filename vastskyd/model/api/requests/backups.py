@@ -3,12 +3,13 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from vastskyd.model.api.requests.base import ChangeRequest, Paged
+from vastskyd.model.api import views
+from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged
 from vastskyd.model.backup_access import BackupCredentials
 from vastskyd.model.record import Duration
 
 
-class AddBackupTarget(ChangeRequest):
+class AddBackupTarget(JobRequest):
     """Adds a backup target. The job creates its catalog, or opens the existing one."""
 
     name: str
@@ -40,8 +41,10 @@ class RemoveBackupTarget(ChangeRequest):
 class ListBackupTargets(Paged):
     """Lists the backup targets."""
 
+    ANSWER = views.BackupTargetList
 
-class CreateBackup(ChangeRequest):
+
+class CreateBackup(JobRequest):
     """Backs up a volume, which may be in use or detached."""
 
     ADDED: ClassVar[Mapping[str, int]] = {"full": 3}
@@ -89,13 +92,15 @@ class SetBackupSchedule(ChangeRequest):
 class ListBackups(Paged):
     """Lists the complete backups on a target, including those of other clusters."""
 
+    ANSWER = views.VolumeBackupList
+
     target: str = ""
     """The target's name. API: Empty for the cluster's only target."""
     volume: str = ""
     """List only the backups of volumes with this name or id."""
 
 
-class VerifyBackups(ChangeRequest):
+class VerifyBackups(JobRequest):
     """Reads all backups of a volume from a target, and checks them."""
 
     ADDED: ClassVar[Mapping[str, int]] = {"compare": 3}
@@ -110,7 +115,7 @@ class VerifyBackups(ChangeRequest):
     """Also compare the latest backup with the volume's snapshot from which it was created."""
 
 
-class RestoreBackup(ChangeRequest):
+class RestoreBackup(JobRequest):
     """Restores a backup to a new volume, which cannot be used until the job has completed."""
 
     backup: str
@@ -126,7 +131,7 @@ class RestoreBackup(ChangeRequest):
     """The head that writes the volume. API: Empty for any."""
 
 
-class DeleteBackup(ChangeRequest):
+class DeleteBackup(JobRequest):
     """Deletes one backup from a target, and frees the space that no other backup shares."""
 
     backup: str

@@ -1,5 +1,7 @@
 """Defines the base classes of requests, and the answers that many requests share."""
 
+from typing import ClassVar
+
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.record import Record
 
@@ -16,9 +18,13 @@ LONG_POLL_MAX_S = 30.0
 class UserRequest(Record, forbid_unknown_fields=True):
     """Base of administrative requests. Unknown options are rejected, not ignored."""
 
+    ANSWER: ClassVar[type[Record]]
+
 
 class ChangeRequest(UserRequest, kw_only=True):
     """Base of the requests that change the cluster. The receiving vastskyd sets `asked_by`."""
+
+    ANSWER: ClassVar[type[Record]] = Done
 
     dry_run: bool = False
     """Validate the request without changing anything. API: Returns `/` instead of a job, and an
@@ -44,3 +50,9 @@ class JobStarted(Record):
     """The started job. It has no id for a dry run."""
 
     job: Job
+
+
+class JobRequest(ChangeRequest):
+    """Base of the requests that start a job."""
+
+    ANSWER = JobStarted

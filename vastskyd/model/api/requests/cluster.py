@@ -3,8 +3,10 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
+from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import (
     ChangeRequest,
+    JobRequest,
     Paged,
     UserRequest,
 )
@@ -23,6 +25,7 @@ from vastskyd.model.record import Duration, Record
 class ShowStatus(UserRequest):
     """Returns the cluster's status."""
 
+    ANSWER = views.ClusterStatus
     ADDED: ClassVar[Mapping[str, int]] = {"brief": 1}
 
     brief: bool = False
@@ -32,6 +35,8 @@ class ShowStatus(UserRequest):
 class ListNodes(Paged):
     """Lists nodes."""
 
+    ANSWER = views.NodeList
+
     node: str = ""
     """Select the node with this name."""
 
@@ -39,6 +44,7 @@ class ListNodes(Paged):
 class ListDisks(Paged):
     """Lists enrolled disks and candidates."""
 
+    ANSWER = views.DiskList
     ADDED: ClassVar[Mapping[str, int]] = {"state": 1, "match": 1}
 
     node: str = ""
@@ -54,12 +60,16 @@ class ListDisks(Paged):
 class ListJobs(Paged):
     """Lists jobs."""
 
+    ANSWER = views.JobList
+
     running: bool = False
     """List only running jobs."""
 
 
 class ShowJob(UserRequest):
     """Returns a job, optionally after waiting for it to change."""
+
+    ANSWER = views.JobList
 
     job: JobId
     """The job's id."""
@@ -73,6 +83,7 @@ class ShowJob(UserRequest):
 class ListEvents(UserRequest):
     """Lists the most recent events."""
 
+    ANSWER = views.EventList
     ADDED: ClassVar[Mapping[str, int]] = {"before": 1, "subject": 1, "severity": 1}
 
     after: int = 0
@@ -87,15 +98,6 @@ class ListEvents(UserRequest):
     """List only events of at least this severity."""
 
 
-class ShowRevision(UserRequest):
-    """Returns the revision of the cluster state, optionally after waiting for it to change."""
-
-    known: int = 0
-    """The revision last seen by the caller."""
-    wait_s: Duration = 0.0
-    """The maximum wait for a different revision in seconds, up to 30."""
-
-
 class Revision(Record):
     """A number that changes whenever the cluster state changes."""
 
@@ -103,13 +105,15 @@ class Revision(Record):
     """The revision. It can decrease when the manager restarts."""
 
 
-class CreateToken(ChangeRequest):
-    """Creates a join token. Rejects an `idempotency_key`, because the secret is not stored."""
+class ShowRevision(UserRequest):
+    """Returns the revision of the cluster state, optionally after waiting for it to change."""
 
-    roles: tuple[Role, ...]
-    """Roles allowed for hosts that join with the token. API: `storage`, `head` or both."""
-    valid_s: Duration = 3600.0
-    """The token's lifetime, at most 30 days. API: In seconds."""
+    ANSWER = Revision
+
+    known: int = 0
+    """The revision last seen by the caller."""
+    wait_s: Duration = 0.0
+    """The maximum wait for a different revision in seconds, up to 30."""
 
 
 class Token(Record):
@@ -119,7 +123,18 @@ class Token(Record):
     """The secret that `vastskyctl join` takes."""
 
 
-class EnrolDisk(ChangeRequest):
+class CreateToken(ChangeRequest):
+    """Creates a join token. Rejects an `idempotency_key`, because the secret is not stored."""
+
+    ANSWER = Token
+
+    roles: tuple[Role, ...]
+    """Roles allowed for hosts that join with the token. API: `storage`, `head` or both."""
+    valid_s: Duration = 3600.0
+    """The token's lifetime, at most 30 days. API: In seconds."""
+
+
+class EnrolDisk(JobRequest):
     """Enrols a disk. If it is already enrolled, the job completes immediately."""
 
     node: NodeId
@@ -130,7 +145,7 @@ class EnrolDisk(ChangeRequest):
     """Enrol the disk even if its SMART health check fails, and ignore that check from now on."""
 
 
-class RetireDisk(ChangeRequest):
+class RetireDisk(JobRequest):
     """Moves a disk's data elsewhere and removes the disk. `disk` is an id or NODE:PATH."""
 
     disk: str
@@ -152,7 +167,7 @@ class FailNode(ChangeRequest):
     node: NodeId
 
 
-class MaintainNode(ChangeRequest):
+class MaintainNode(JobRequest):
     """Puts a node into maintenance. The job completes when the node can be shut down safely."""
 
     node: NodeId
@@ -205,7 +220,7 @@ class SetStorageTrust(ChangeRequest):
     their disks' metadata."""
 
 
-class SetManagers(ChangeRequest):
+class SetManagers(JobRequest):
     """Sets the nodes that run the manager."""
 
     managers: tuple[NodeId, ...]
@@ -231,14 +246,29 @@ class RemoveNode(ChangeRequest):
 class ShowRecovery(UserRequest):
     """Previews a rebuild of the manager's database from the connected hosts."""
 
+    ANSWER = views.RecoveryView
+
 
 class BeginRecovery(UserRequest):
     """Enters recovery mode although the database is intact, to add hosts that the last recovery
     missed. The manager makes no decisions until FinishRecovery; attached volumes keep working."""
 
+    ANSWER = views.RecoveryView
+
 
 class FinishRecovery(UserRequest):
     """Rebuilds the manager's database from the connected hosts."""
 
+    ANSWER = views.RecoveryView
+
     without_missing: bool = False
     """Continue even if some hosts or disks are missing."""
+
+
+class SetKey(ChangeRequest):
+    """Names the key of new encrypted volumes. The manager never receives the key itself."""
+
+    key_id: str
+    """The key's id, 16 hexadecimal digits."""
+    replace: bool = False
+    """Replace the cluster's key. Existing volumes and their backups still need the old one."""

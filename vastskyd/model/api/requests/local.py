@@ -3,7 +3,9 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
+from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import (
+    Done,
     Paged,
     UserRequest,
 )
@@ -17,17 +19,25 @@ from vastskyd.model.cluster.records import (
 class ShowLocal(UserRequest):
     """Returns this host's state without contacting the manager."""
 
+    ANSWER = views.LocalView
+
 
 class Subscribe(UserRequest):
     """Enables the Changed signal until Unsubscribe, or until the caller disconnects."""
+
+    ANSWER = Done
 
 
 class Unsubscribe(UserRequest):
     """Cancels a subscription."""
 
+    ANSWER = Done
+
 
 class ListChanges(Paged):
     """Lists the ranges that differ between two snapshots. Only the volume's head can answer."""
+
+    ANSWER = views.ChangeList
 
     volume: str
     since: str
@@ -39,6 +49,7 @@ class ListChanges(Paged):
 class InitCluster(UserRequest):
     """Creates a cluster with this host as its first node. Empty options use the configuration."""
 
+    ANSWER = views.Initialised
     ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "dry_run": 1}
 
     name: str
@@ -65,6 +76,7 @@ class InitCluster(UserRequest):
 class JoinCluster(UserRequest):
     """Joins the cluster that issued `token`. Empty options use the configuration."""
 
+    ANSWER = views.Initialised
     ADDED: ClassVar[Mapping[str, int]] = {"replace": 1, "fewer_networks": 1, "dry_run": 1}
 
     token: str
@@ -85,3 +97,15 @@ class JoinCluster(UserRequest):
     """Join even if this host is in fewer data networks than the manager."""
     dry_run: bool = False
     """Check this host and report its node name, roles and addresses, without joining."""
+
+
+class LoadKey(UserRequest):
+    """Stores a key on this head."""
+
+    ANSWER = views.LoadedKey
+    ADDED: ClassVar[Mapping[str, int]] = {"replace": 3}
+
+    key: str
+    """The key, as `vastskyctl cluster key create` has printed it."""
+    replace: bool = False
+    """Also make it the key of new encrypted volumes."""

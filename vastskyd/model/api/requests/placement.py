@@ -1,6 +1,7 @@
 """Defines the requests that decide on which disks volumes are stored."""
 
-from vastskyd.model.api.requests.base import ChangeRequest, UserRequest
+from vastskyd.model.api import views
+from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, UserRequest
 
 
 class SetDiskClass(ChangeRequest):
@@ -11,7 +12,7 @@ class SetDiskClass(ChangeRequest):
     """The disk's class, such as `ssd` or `hdd`: 1 to 32 lower-case letters, digits and hyphens."""
 
 
-class SetVolumeClass(ChangeRequest):
+class SetVolumeClass(JobRequest):
     """Changes a volume's class, and moves its legs to disks of that class."""
 
     volume: str
@@ -27,9 +28,11 @@ class SetLocalCopy(ChangeRequest):
     """Move one copy to the volume's head once it has been attached there for ten minutes."""
 
 
-class Rebalance(ChangeRequest):
+class Rebalance(JobRequest):
     """Moves legs from full disks to empty ones, and into the class of their volume."""
 
 
 class PlanRebalance(UserRequest):
     """Reports what rebalancing would move."""
+
+    ANSWER = views.RebalancePlan

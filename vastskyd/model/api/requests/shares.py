@@ -1,6 +1,7 @@
 """Defines the requests about shares: volumes that are served over NFS or SMB."""
 
-from vastskyd.model.api.requests.base import ChangeRequest, Paged
+from vastskyd.model.api import views
+from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged
 from vastskyd.model.api.views.shares import NfsAccess
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout, Transport
 from vastskyd.model.ids import NodeId
@@ -9,11 +10,13 @@ from vastskyd.model.ids import NodeId
 class ListShares(Paged):
     """Lists shares by name."""
 
+    ANSWER = views.ShareList
+
     share: str = ""
     """Select the share with this name or volume id."""
 
 
-class NewShare(ChangeRequest, kw_only=True):
+class NewShare(JobRequest, kw_only=True):
     """Base of the requests that start a share. It needs `nfs`, `smb` or both."""
 
     address: str
@@ -63,7 +66,7 @@ class ShareVolume(NewShare):
     volume: str
 
 
-class SetShare(ChangeRequest):
+class SetShare(JobRequest):
     """Changes a share. Omitted settings stay unchanged."""
 
     volume: str
@@ -89,13 +92,13 @@ class UnshareVolume(ChangeRequest):
     volume: str
 
 
-class DeleteShare(ChangeRequest):
+class DeleteShare(JobRequest):
     """Removes a share, and detaches and deletes its volume."""
 
     volume: str
 
 
-class PasswordRequest(ChangeRequest):
+class PasswordRequest(JobRequest):
     """Base of the requests that contain a password. Users cannot give them an idempotency key,
     because the manager's record of a key must not depend on the password."""
 
@@ -121,7 +124,7 @@ class SetSharePassword(PasswordRequest):
     """Changes the password of a share's user."""
 
 
-class RemoveShareUser(ChangeRequest):
+class RemoveShareUser(JobRequest):
     """Removes an SMB user from a share. The user's files stay."""
 
     volume: str

@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from vastskyd.model.api.requests.base import ChangeRequest, Paged, UserRequest
+from vastskyd.model.api import views
+from vastskyd.model.api.requests.base import JobRequest, Paged, UserRequest
 from vastskyd.model.cluster.stores import WEIGHT_DEFAULT
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import PointInTime
@@ -12,11 +13,13 @@ from vastskyd.model.record import PointInTime
 class ListStores(Paged):
     """Lists object stores by name."""
 
+    ANSWER = views.StoreList
+
     store: str = ""
     """Select the store with this name or id."""
 
 
-class OnHeads(ChangeRequest, kw_only=True):
+class OnHeads(JobRequest, kw_only=True):
     """Base of the requests that choose heads for a store or a set."""
 
     head: str = ""
@@ -69,7 +72,7 @@ class AdoptStore(NewStore, kw_only=True):
     """A set as ID=VOLUME, with the id that it had in the original store."""
 
 
-class StoreRequest(ChangeRequest):
+class StoreRequest(JobRequest):
     """Base of the requests that change a store."""
 
     store: str
@@ -186,6 +189,8 @@ class SetStoreSpread(StoreRequest):
 class LocateObject(UserRequest):
     """Lists the versions of an object, and where their data is stored."""
 
+    ANSWER = views.ObjectVersionList
+
     store: str
     """The store's name or id."""
     bucket: str
@@ -196,6 +201,8 @@ class LocateObject(UserRequest):
 
 class ShowStoreStatistics(UserRequest):
     """Reads the counters of an object store from its gateways."""
+
+    ANSWER = views.StoreStatistics
 
     store: str
     """The store's name or id."""

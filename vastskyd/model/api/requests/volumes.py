@@ -4,8 +4,10 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import ClassVar
 
+from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import (
     ChangeRequest,
+    JobRequest,
     Paged,
     UserRequest,
 )
@@ -33,6 +35,7 @@ class VolumeOrder(StrEnum):
 class ListVolumes(Paged):
     """Lists volumes."""
 
+    ANSWER = views.VolumeList
     ADDED: ClassVar[Mapping[str, int]] = {
         "match": 1,
         "head": 1,
@@ -76,13 +79,15 @@ class ListVolumes(Paged):
 class CountVolumes(UserRequest):
     """Counts volumes by state."""
 
+    ANSWER = views.VolumeCounts
+
     match: str = ""
     """Count only volumes whose name contains this text (case-insensitive)."""
     head: str = ""
     """Count only volumes attached to this node."""
 
 
-class CreateVolume(ChangeRequest):
+class CreateVolume(JobRequest):
     """Creates a volume."""
 
     ADDED: ClassVar[Mapping[str, int]] = {
@@ -150,7 +155,7 @@ class RenameVolume(ChangeRequest):
     """The new name. The device becomes `/dev/vastsky/NAME`."""
 
 
-class GrowVolume(ChangeRequest):
+class GrowVolume(JobRequest):
     """Grows a volume online. The job completes when the device has the new size."""
 
     volume: str
@@ -177,7 +182,7 @@ class SetForGuest(ChangeRequest):
     volume must be detached."""
 
 
-class SetCopies(ChangeRequest):
+class SetCopies(JobRequest):
     """Changes the number of copies online, superseding a change in progress."""
 
     volume: str
@@ -185,7 +190,7 @@ class SetCopies(ChangeRequest):
     """The new number of copies (replicas)."""
 
 
-class SetLayout(ChangeRequest):
+class SetLayout(JobRequest):
     """Converts a volume to another layout online, superseding a change in progress."""
 
     ADDED: ClassVar[Mapping[str, int]] = {"legs": 2, "auto_legs": 2}
@@ -202,7 +207,7 @@ class SetLayout(ChangeRequest):
     """With parity: use all hosts, and add a leg when a host is added."""
 
 
-class CreateSnapshot(ChangeRequest):
+class CreateSnapshot(JobRequest):
     """Creates a snapshot. A volume's first snapshot allocates space for later writes."""
 
     volume: str
@@ -228,7 +233,7 @@ class RollBackVolume(ChangeRequest):
     """The snapshot's name, without the volume name."""
 
 
-class AttachSnapshot(ChangeRequest):
+class AttachSnapshot(JobRequest):
     """Attaches a snapshot read-only on the volume's head."""
 
     volume: str
@@ -236,7 +241,7 @@ class AttachSnapshot(ChangeRequest):
     """The snapshot's name, without the volume name."""
 
 
-class DetachSnapshot(ChangeRequest):
+class DetachSnapshot(JobRequest):
     """Detaches a snapshot. The job fails if its device is in use."""
 
     volume: str
@@ -244,7 +249,7 @@ class DetachSnapshot(ChangeRequest):
     """The snapshot's name, without the volume name."""
 
 
-class CloneVolume(ChangeRequest):
+class CloneVolume(JobRequest):
     """Clones a volume or snapshot. The job completes when the clone is independent of it."""
 
     ADDED: ClassVar[Mapping[str, int]] = {"size_bytes": 2, "labels": 2, "for_guest": 2}
@@ -306,6 +311,7 @@ class SetShared(ChangeRequest):
 class ServeVolume(ChangeRequest):
     """Exports a volume over iSCSI, or changes its export. The CHAP credentials never change."""
 
+    ANSWER = views.ServedAt
     ADDED: ClassVar[Mapping[str, int]] = {"no_address": 2}
 
     volume: str
@@ -357,13 +363,13 @@ class SetStandby(ChangeRequest):
     """Heads to fail over to, in order of preference. Replaces the current list."""
 
 
-class DeleteVolume(ChangeRequest):
+class DeleteVolume(JobRequest):
     """Deletes a detached volume."""
 
     volume: str
 
 
-class AttachVolume(ChangeRequest):
+class AttachVolume(JobRequest):
     """Attaches a volume."""
 
     ADDED: ClassVar[Mapping[str, int]] = {"also": 2}
@@ -379,7 +385,7 @@ class AttachVolume(ChangeRequest):
     access: a file system such as ext4 is destroyed if it is mounted twice."""
 
 
-class MoveVolume(ChangeRequest):
+class MoveVolume(JobRequest):
     """Moves the head of a shared volume. The I/O of its users waits meanwhile."""
 
     volume: str
@@ -387,7 +393,7 @@ class MoveVolume(ChangeRequest):
     """The next head. It need not use the volume."""
 
 
-class FailoverVolume(ChangeRequest):
+class FailoverVolume(JobRequest):
     """Fences a volume's head, even if it is healthy, and attaches the volume elsewhere."""
 
     volume: str
@@ -395,7 +401,7 @@ class FailoverVolume(ChangeRequest):
     """The node to move the volume to; empty for the first standby head that is online."""
 
 
-class ScrubVolume(ChangeRequest):
+class ScrubVolume(JobRequest):
     """Verifies a volume's copies or parity. Copies that differ are repaired from the majority."""
 
     ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2}
@@ -405,7 +411,7 @@ class ScrubVolume(ChangeRequest):
     """Recompute parity that does not match the data. The data stays as it is."""
 
 
-class DetachVolume(ChangeRequest):
+class DetachVolume(JobRequest):
     """Detaches a volume. The job fails if the volume is in use."""
 
     ADDED: ClassVar[Mapping[str, int]] = {"head": 2}
@@ -419,6 +425,7 @@ class DetachVolume(ChangeRequest):
 class ExplainPlacement(UserRequest):
     """Reports whether a volume would fit, with a reason for each disk."""
 
+    ANSWER = views.Placement
     ADDED: ClassVar[Mapping[str, int]] = {"legs": 2, "disk_class": 2}
 
     size_bytes: int
