@@ -1,6 +1,6 @@
 """The table of job kinds."""
 
-from vastskyd.manager.job_table import JOB_TYPES
+from vastskyd.manager.features.table import JOB_TYPES
 from vastskyd.model.cluster.jobs import JobKind
 
 

@@ -7,7 +7,6 @@ from vastskyd.manager.commands import jobs
 from vastskyd.manager.commands.managers import cancel_change
 from vastskyd.manager.derived import job_progress as progress
 from vastskyd.manager.derived.job_progress import of_volume
-from vastskyd.manager.features.backups.state import JOB_KINDS
 from vastskyd.manager.rules.balance import cancel_moves
 from vastskyd.manager.rules.disk_retirement import cancel_retirement, retirement_progress
 from vastskyd.manager.rules.managers import change_progress
@@ -15,7 +14,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.job_types import JobType
 from vastskyd.model.cluster.jobs import JobKind
 
-_STORED = "the store's settings are stored already; revert the change instead"
+DELETE_REFUSAL: Final = "a deletion cannot be cancelled"
 
 JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
     JobKind.ENROL: JobType(
@@ -24,7 +23,7 @@ JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
     ),
     JobKind.RETIRE: JobType(retirement_progress, cancel_retirement),
     JobKind.CREATE: JobType(of_volume(progress.create_progress), jobs.cancel_create),
-    JobKind.DELETE: JobType(of_volume(progress.delete_progress), "a deletion cannot be cancelled"),
+    JobKind.DELETE: JobType(of_volume(progress.delete_progress), DELETE_REFUSAL),
     JobKind.ATTACH: JobType(of_volume(progress.attachment_progress), jobs.cancel_attach),
     JobKind.DETACH: JobType(
         of_volume(progress.attachment_progress),
@@ -53,12 +52,4 @@ JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
     ),
     JobKind.MAINTAIN: JobType(progress.maintain_progress, jobs.cancel_maintenance),
     JobKind.MANAGE: JobType(lambda context, _: (0, change_progress(context)), cancel_change),
-    JobKind.SHARE: JobType(
-        of_volume(progress.share_progress),
-        "the share's settings are stored already; change or delete the share instead",
-    ),
-    JobKind.STORE: JobType(of_volume(progress.store_progress), _STORED),
-    JobKind.REVOKE: JobType(of_volume(progress.store_progress), _STORED),
-    JobKind.DRAIN: JobType(of_volume(progress.drain_progress), jobs.cancel_drain),
-    **dict.fromkeys(JOB_KINDS.values(), JobType(progress.backup_progress, jobs.cancel_backup)),
 }

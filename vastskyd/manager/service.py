@@ -29,8 +29,7 @@ from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.early_requests import answer_after_reports
 from vastskyd.manager.event_log import log_event
-from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES
-from vastskyd.manager.job_table import JOB_TYPES
+from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES, JOB_TYPES
 from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes

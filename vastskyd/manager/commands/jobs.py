@@ -4,10 +4,6 @@ import msgspec
 
 from vastskyd.manager.commands.maintenance import resume_node
 from vastskyd.manager.commands.uses import cancel_shared_attach
-from vastskyd.manager.features.backups.results import fail_task
-from vastskyd.manager.features.objects.commands import stop_drain
-from vastskyd.manager.features.objects.guards import belongs_to
-from vastskyd.manager.features.objects.state import store_of
 from vastskyd.manager.rules.attachment import begin_detach
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.growth import give_up_growth
@@ -55,18 +51,6 @@ def volume_of(context: PlanningContext, job: Job) -> Volume:
     return volume
 
 
-def cancel_backup(context: PlanningContext, job: Job) -> None:
-    fail_task(context, context.records.backup_tasks[job.id], CancelledError(CANCELLED))
-
-
-def cancel_drain(context: PlanningContext, job: Job) -> None:
-    volume = volume_of(context, job)
-    store = store_of(context.records, volume)
-    if store is None or (old := store.set_on(volume.id)) is None:
-        raise not_now(job)
-    stop_drain(context, store, old)
-
-
 def cancel_maintenance(context: PlanningContext, job: Job) -> None:
     resume_node(context, ResumeNode(node=NodeId(job.subject)))
 
@@ -80,8 +64,6 @@ def cancel_scrubbing(context: PlanningContext, job: Job) -> None:
 
 def cancel_create(context: PlanningContext, job: Job) -> None:
     volume = volume_of(context, job)
-    if (store := store_of(context.records, volume)) is not None:
-        raise belongs_to(store, volume)
     drop_volume(context, volume)
     message = f"creating volume {volume.name} was cancelled; its extents are being wiped"
     context.event(Severity.INFO, "volume-deleted", volume.id, message)

@@ -9,11 +9,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 import msgspec
 
 from vastskyd.manager.derived.uses import shared_job_progress
-from vastskyd.manager.features.backups.progress import missing_head, queue_note, run_progress
-from vastskyd.manager.features.backups.tasks import own_volume
-from vastskyd.manager.features.objects.rules import job_awaits
-from vastskyd.manager.features.objects.state import part_name, store_of
-from vastskyd.manager.features.objects.status import current_report, part_state
 from vastskyd.manager.rules.attachment import is_interrupted
 from vastskyd.manager.rules.attachment_states import awaited_source, fenced_legs
 from vastskyd.manager.rules.balance import moves_of
@@ -98,7 +93,7 @@ def _thin_hint(context: PlanningContext, job: Job, left_s: float) -> str:
     if job.kind is not JobKind.CREATE or left_s < _LONG_S:
         return ""
     volume = context.records.volumes.get(VolumeId(job.subject))
-    if volume is None or volume.pool is not None or store_of(context.records, volume):
+    if volume is None or volume.pool is not None or (volume.serving and volume.serving.store):
         return ""
     return (
         f"zeroing the space of {volume.name} will take about {format_duration(left_s)}; to avoid"
@@ -249,43 +244,7 @@ def attachment_progress(context: PlanningContext, job: Job, volume: Volume) -> P
 
 
 def delete_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    """Only the deletion of a share or an object store waits."""
-    if (store := store_of(context.records, volume)) is not None:
-        volume = next((v for v in store.volumes(context.records) if v.user_attachment()), volume)
     return 0, waiting_for_head(context, volume, f"detach volume {volume.name}")
-
-
-def share_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    if volume.attachment is None:
-        return create_progress(context, job, volume)
-    is_new = volume.serving and volume.serving.mount and volume.serving.mount.create
-    action = "create the file system" if is_new else "serve the share"
-    return job.total_bytes, waiting_for_head(context, volume, action)
-
-
-def store_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    store = store_of(context.records, volume)
-    for each in () if store is None else job_awaits(context, job, store, volume):
-        what = part_name(store, each) if store else ""
-        if each.attachment is None:
-            return 0, f"{what}: {create_progress(context, job, each)[1]}"
-        is_new = each.serving and each.serving.mount and each.serving.mount.create
-        is_up = not part_state(context, each)[1]
-        verb = "format" if is_new else "apply the settings of" if is_up else "start"
-        return 0, waiting_for_head(context, each, f"{verb} {what}")
-    return 0, ""
-
-
-def drain_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
-    store = store_of(context.records, volume)
-    own = None if store is None else store.set_on(volume.id)
-    if own is None or own.deleting:
-        return job.total_bytes, waiting_for_head(context, volume, f"detach volume {volume.name}")
-    report, why = current_report(context, volume), part_state(context, volume)[1]
-    if why or report is None or not report.configured:
-        return 0, f"waiting for set {own.id}: {why or 'its gateway is being configured'}"
-    message = f"waiting: {report.drain_problem}" if report.drain_problem else "moving its files"
-    return max(0, job.total_bytes - report.undrained_bytes), message
 
 
 def snapshot_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
@@ -382,24 +341,6 @@ def enrol_progress(context: PlanningContext, job: Job) -> Progress:
 def maintain_progress(context: PlanningContext, job: Job) -> Progress:
     done_bytes, message = maintenance_progress(context, job)
     return done_bytes, waiting_for_nodes(context, [NodeId(job.subject)]) or message
-
-
-def backup_progress(context: PlanningContext, job: Job) -> Progress:
-    task = context.records.backup_tasks[job.id]
-    volume = own_volume(context, task)
-    if task.head is None and not task.outcome and (queued := queue_note(context, task)):
-        return 0, queued
-    if volume is None or task.run is not None:
-        if task.head is None:
-            return 0, missing_head(context, task)
-        done_bytes, message = run_progress(context, task)
-        return done_bytes, (volume and head_obstacle(context, volume)) or message
-    if task.outcome:
-        return job.total_bytes, waiting_for_head(context, volume, "detach the volume")
-    if job.kind is not JobKind.RESTORE:
-        return snapshot_progress(context, job, volume)
-    preparing = preparation_note(context, new_extents(volume, volume.segments))
-    return 0, preparing or waiting_for_head(context, volume, "attach the volume")
 
 
 _Describe = Callable[[PlanningContext, Job], Progress]

@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
+from vastskyd.manager import job_table
 from vastskyd.manager.features.backups.extension import BACKUPS
 from vastskyd.manager.features.backups.listing import list_backups
 from vastskyd.manager.features.objects.extension import OBJECTS
@@ -14,6 +15,10 @@ from vastskyd.model.record import Record
 from vastskyd.ports.peers import Peers
 
 EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS)
+
+JOB_TYPES: Final = dict(job_table.JOB_TYPES) | {
+    kind: row for each in EXTENSIONS for kind, row in each.jobs.items()
+}
 
 _HeadQuery = Callable[[Callable[[], PlanningContext], Peers, Any], Awaitable[Record]]
 

@@ -7,8 +7,10 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
+from vastskyd.manager.state.job_types import JobType
 from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.model.api.views import Problem, VolumeView
+from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.metrics import Metric, Steps
@@ -53,6 +55,8 @@ class Extension(msgspec.Struct, Generic[C], frozen=True):
 
     commands: Mapping[type[Record], Callable[[C, Any], Record | None]] = {}
     queries: Mapping[type[Record], Callable[[C, Any], Record]] = {}
+    jobs: Mapping[JobKind, JobType[C]] = {}
+    """A row replaces the block layer's row of the same kind."""
     rules: Mapping[Phase, tuple[Callable[[C], None], ...]] = {}
     """Run after the block layer's rules of the same phase."""
     has_work: Callable[[C, Volume], bool] = lambda _context, _volume: False

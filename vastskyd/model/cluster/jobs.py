@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
+from typing import ClassVar, Final
 
 import msgspec
 
@@ -36,6 +36,30 @@ class JobKind(StrEnum):
     RESTORE = "restore"
     VERIFY = "verify"  # of a volume's backups
     PRUNE = "prune"  # a backup is deleted, or the weekly prune and partial check run
+
+
+ADDED_JOB_KINDS: Final = {
+    JobKind.CHANGE: (1, JobKind.REBUILD),
+    JobKind.GROW: (1, JobKind.CREATE),
+    JobKind.SNAPSHOT: (1, JobKind.CREATE),
+    JobKind.CLONE: (1, JobKind.REBUILD),
+    JobKind.MAINTAIN: (1, JobKind.RETIRE),
+    JobKind.MANAGE: (1, JobKind.RETIRE),
+    JobKind.REBALANCE: (2, JobKind.RETIRE),
+    JobKind.RELOCATE: (2, JobKind.REBUILD),
+    JobKind.SHARE: (2, JobKind.CREATE),
+    JobKind.STORE: (2, JobKind.CREATE),
+    JobKind.REVOKE: (2, JobKind.CREATE),
+    JobKind.DRAIN: (2, JobKind.RETIRE),
+    JobKind.TARGET: (2, JobKind.CREATE),
+    JobKind.BACKUP: (2, JobKind.CREATE),
+    JobKind.RESTORE: (2, JobKind.CREATE),
+    JobKind.VERIFY: (2, JobKind.SCRUB),
+    JobKind.PRUNE: (2, JobKind.SCRUB),
+}
+"""The job kinds that older releases do not support, each with the level that introduced it and the
+kind that older releases receive instead.
+"""
 
 
 class JobState(StrEnum):

@@ -12,7 +12,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from vastskyd.model.api.views import VolumeView
-from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.jobs import ADDED_JOB_KINDS, JobKind
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout
@@ -36,29 +36,6 @@ instead. The manager places no leg of such a volume on its host.
 """
 
 _MARKS_REFUSALS: Final = 2
-
-ADDED_JOB_KINDS: Final = {
-    JobKind.CHANGE: (1, JobKind.REBUILD),
-    JobKind.GROW: (1, JobKind.CREATE),
-    JobKind.SNAPSHOT: (1, JobKind.CREATE),
-    JobKind.CLONE: (1, JobKind.REBUILD),
-    JobKind.MAINTAIN: (1, JobKind.RETIRE),
-    JobKind.MANAGE: (1, JobKind.RETIRE),
-    JobKind.REBALANCE: (2, JobKind.RETIRE),
-    JobKind.RELOCATE: (2, JobKind.REBUILD),
-    JobKind.SHARE: (2, JobKind.CREATE),
-    JobKind.STORE: (2, JobKind.CREATE),
-    JobKind.REVOKE: (2, JobKind.CREATE),
-    JobKind.DRAIN: (2, JobKind.RETIRE),
-    JobKind.TARGET: (2, JobKind.CREATE),
-    JobKind.BACKUP: (2, JobKind.CREATE),
-    JobKind.RESTORE: (2, JobKind.CREATE),
-    JobKind.VERIFY: (2, JobKind.SCRUB),
-    JobKind.PRUNE: (2, JobKind.SCRUB),
-}
-"""The job kinds that older releases do not support, each with the level that introduced it and the
-kind that older releases receive instead.
-"""
 
 # From this level on, peers ignore unknown fields. Converting records for them would cost time and
 # add default values to sparse records, so it is limited to those that can contain one of _NEWER.

@@ -4,6 +4,7 @@ from vastskyd.manager.features.backups import (
     bases,
     commands,
     guards,
+    jobs,
     metrics,
     schedule,
     state,
@@ -27,6 +28,7 @@ BACKUPS = Extension[PlanningContext](
         requests.DeleteBackup: commands.delete_backup,
     },
     queries={requests.ListBackupTargets: views.list_targets},
+    jobs=jobs.JOB_TYPES,
     rules={
         Phase.SCHEDULES: (schedule.start_due_backups,),
         Phase.TASKS: (follow_backup_tasks, delete_backup_snapshots, finish_restores),

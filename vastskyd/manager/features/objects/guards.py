@@ -3,6 +3,7 @@
 from vastskyd.manager.features.objects.state import Store, store_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import VolumeId
@@ -18,6 +19,8 @@ _REFUSED = (
 
 
 def check_stores(context: PlanningContext, request: requests.ChangeRequest) -> None:
+    if isinstance(request, requests.CancelJob):
+        _check_cancel(context, request)
     if not isinstance(request, (*_REFUSED, requests.RollBackVolume)):
         return
     records, text = context.records, request.volume
@@ -35,6 +38,14 @@ def check_stores(context: PlanningContext, request: requests.ChangeRequest) -> N
             hint=f"detach {', '.join(attached)}; then roll back the index, and each set to a"
             " snapshot from the hour after the index's",
         )
+
+
+def _check_cancel(context: PlanningContext, request: requests.CancelJob) -> None:
+    job = context.records.jobs.get(request.job)
+    if job is not None and job.kind is JobKind.CREATE and job.state is JobState.RUNNING:
+        volume = context.records.volumes.get(VolumeId(job.subject))
+        if volume is not None and (store := store_of(context.records, volume)) is not None:
+            raise belongs_to(store, volume)
 
 
 def check_adopted(store: Store) -> None:

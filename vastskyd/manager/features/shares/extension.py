@@ -17,6 +17,7 @@ SHARES = Extension[PlanningContext](
         requests.RemoveShareUser: users.remove_user,
     },
     queries={requests.ListShares: views.list_shares},
+    jobs=rules.JOB_TYPES,
     rules={Phase.SERVICES: (rules.follow_shares,)},
     check_request=commands.check_rename,
     recover_volume=recovery.recover_share,

@@ -1,13 +1,25 @@
 """Drives the jobs that start, change and delete shares."""
 
+from vastskyd.manager.derived.job_progress import (
+    create_progress,
+    of_volume,
+    waiting_for_head,
+)
 from vastskyd.manager.features.objects.state import part_of
 from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.rules.attachment import attach_on
-from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
+from vastskyd.manager.rules.deletion import (
+    check_detached,
+    check_no_clones,
+    delete_detached,
+)
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.job_types import JobType, Progress
 from vastskyd.manager.state.services import is_stopped, service_report, service_state
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.records import (
+    Volume,
+)
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.errors import (
     ConflictError,
@@ -100,3 +112,19 @@ def _follow_deletion(context: PlanningContext, job: Job, volume: Volume) -> None
     check_no_clones(context, volume)
     delete_detached(context, volume)
     context.end_job(job, f"share {volume.name} and its volume are deleted")
+
+
+def _share_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    if volume.attachment is None:
+        return create_progress(context, job, volume)
+    is_new = volume.serving and volume.serving.mount and volume.serving.mount.create
+    action = "create the file system" if is_new else "serve the share"
+    return job.total_bytes, waiting_for_head(context, volume, action)
+
+
+JOB_TYPES = {
+    JobKind.SHARE: JobType(
+        of_volume(_share_progress),
+        "the share's settings are stored already; change or delete the share instead",
+    ),
+}

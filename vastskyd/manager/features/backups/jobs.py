@@ -1,6 +1,14 @@
-"""Describes what the jobs that work on backup targets are doing, or waiting for."""
+"""Describes and cancels the jobs that work on backup targets."""
 
-from vastskyd.manager.features.backups.state import run_status
+from vastskyd.manager.derived.job_progress import (
+    head_obstacle,
+    new_extents,
+    preparation_note,
+    snapshot_progress,
+    waiting_for_head,
+)
+from vastskyd.manager.features.backups.results import fail_task
+from vastskyd.manager.features.backups.state import JOB_KINDS, run_status
 from vastskyd.manager.features.backups.tasks import (
     awaits_hosts,
     blocker,
@@ -9,12 +17,17 @@ from vastskyd.manager.features.backups.tasks import (
     rival_on,
 )
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.job_types import CANCELLED, JobType, Progress
 from vastskyd.manager.state.pool_growth import stall_note
 from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.waiting import waiting_for_nodes
 from vastskyd.model.cluster.backups import BackupTask, Operation
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.pools import PoolCondition
-from vastskyd.model.cluster.records import Role
+from vastskyd.model.cluster.records import (
+    Role,
+)
+from vastskyd.model.errors import CancelledError
 
 _ACTIVITIES = {
     Operation.OPEN: "opening the catalog of",
@@ -25,7 +38,7 @@ _ACTIVITIES = {
 }
 
 
-def run_progress(context: PlanningContext, task: BackupTask) -> tuple[int, str]:
+def _run_progress(context: PlanningContext, task: BackupTask) -> tuple[int, str]:
     """Returns the progress of a task that has a head."""
     status, work = run_status(context, task), task.work
     if status is not None and status.ended and awaits_hosts(context, task):
@@ -40,7 +53,7 @@ def run_progress(context: PlanningContext, task: BackupTask) -> tuple[int, str]:
     return 0 if status is None else status.done_bytes, unreachable or f"{task.head} is {activity}"
 
 
-def queue_note(context: PlanningContext, task: BackupTask) -> str:
+def _queue_note(context: PlanningContext, task: BackupTask) -> str:
     """Returns the job that a queued task waits for; empty if it waits for none."""
     others = (rival_on(context, task, head) for head in possible_heads(context, task))
     other = blocker(context, task) or next(filter(None, others), None)
@@ -51,8 +64,33 @@ def queue_note(context: PlanningContext, task: BackupTask) -> str:
     return f"queued behind job {job.id} ({job.kind} {job.about}){where}"
 
 
-def missing_head(context: PlanningContext, task: BackupTask) -> str:
+def _missing_head(context: PlanningContext, task: BackupTask) -> str:
     heads = [node.id for node in context.records.nodes.values() if Role.HEAD in node.roles]
     return waiting_for_nodes(context, [task.wanted_head] if task.wanted_head else heads) or (
         "waiting for a head that supports backups and is not in maintenance"
     )
+
+
+def _backup_progress(context: PlanningContext, job: Job) -> Progress:
+    task = context.records.backup_tasks[job.id]
+    volume = own_volume(context, task)
+    if task.head is None and not task.outcome and (queued := _queue_note(context, task)):
+        return 0, queued
+    if volume is None or task.run is not None:
+        if task.head is None:
+            return 0, _missing_head(context, task)
+        done_bytes, message = _run_progress(context, task)
+        return done_bytes, (volume and head_obstacle(context, volume)) or message
+    if task.outcome:
+        return job.total_bytes, waiting_for_head(context, volume, "detach the volume")
+    if job.kind is not JobKind.RESTORE:
+        return snapshot_progress(context, job, volume)
+    preparing = preparation_note(context, new_extents(volume, volume.segments))
+    return 0, preparing or waiting_for_head(context, volume, "attach the volume")
+
+
+def _cancel_backup(context: PlanningContext, job: Job) -> None:
+    fail_task(context, context.records.backup_tasks[job.id], CancelledError(CANCELLED))
+
+
+JOB_TYPES = dict.fromkeys(JOB_KINDS.values(), JobType(_backup_progress, _cancel_backup))
