@@ -71,9 +71,8 @@ def _enrolled_already(context: PlanningContext, disk: Disk, *, wipe: bool) -> Jo
         again = f"to enrol it again, retire it first: `vastskyctl disk retire {disk.id}`"
         draining = disk.state is DiskState.DRAINING
         raise ExistsError(f"{message}, and is {disk.state}", hint=keep if draining else again)
-    job = context.start_job(JobKind.ENROL, disk.id, disk_name(disk))
-    context.end_job(job, f"{message}; nothing was wiped" if wipe else message)
-    return context.records.jobs[job.id]
+    outcome = f"{message}; nothing was wiped" if wipe else message
+    return context.instant_job(JobKind.ENROL, disk.id, disk_name(disk), outcome)
 
 
 def _candidate(candidates: tuple[CandidateStatus, ...], request: EnrolDisk) -> CandidateStatus:

@@ -33,7 +33,7 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.uses import has_devices, knows_refusals
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     SERVING,
@@ -427,25 +427,30 @@ def _detaching(context: PlanningContext, volume: Volume, attachment: Attachment)
 
 
 def refuse_detaches(context: PlanningContext) -> None:
-    """Fails the detach job of each volume in use, once its head knows that the volume stays
-    attached. Before that, the head would remove the volume as soon as its users closed it. Only
-    such jobs have a message while they run; it names the volume's users.
-    """
-    for job in list(context.records.jobs.values()):
-        if job.kind is not JobKind.DETACH or job.state is not JobState.RUNNING or not job.message:
-            continue
-        volume = context.records.volumes.get(VolumeId(job.subject))
-        attachment = None if volume is None else volume.attachment
-        if volume is None or attachment is None or attachment.state not in _KEPT:
-            continue
-        node_status = context.node_status[attachment.head]
-        status = node_status.volumes.get(VolumeId(job.subject))
-        is_active = status is not None and status.condition is VolumeCondition.ACTIVE
-        is_known = (node_status.current and is_active) or not node_status.online
-        if (is_known and knows_refusals(context, volume)) or context.job_waited_s(
-            job, "refusal"
-        ) >= context.policy.attach_timeout_s:
-            context.fail_job(job, BusyError(job.message))
+    context.follow_jobs(refuse_detach, JobKind.DETACH)
+
+
+def _refusal_of(detach: Job) -> str:
+    """Returns who keeps the volume open; empty unless a head has refused the detach. A running
+    detach job stores no other message."""
+    return detach.message
+
+
+def refuse_detach(context: PlanningContext, job: Job) -> None:
+    """Fails the detach job of a volume in use, once its head knows that the volume stays attached.
+    Before that, the head would remove the volume as soon as its users closed it."""
+    volume, refusal = context.records.volumes.get(VolumeId(job.subject)), _refusal_of(job)
+    attachment = None if volume is None else volume.attachment
+    if not refusal or volume is None or attachment is None or attachment.state not in _KEPT:
+        return
+    node_status = context.node_status[attachment.head]
+    status = node_status.volumes.get(volume.id)
+    is_active = status is not None and status.condition is VolumeCondition.ACTIVE
+    is_known = (node_status.current and is_active) or not node_status.online
+    if (is_known and knows_refusals(context, volume)) or context.job_waited_s(
+        job, "refusal"
+    ) >= context.policy.attach_timeout_s:
+        raise BusyError(refusal)
 
 
 def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:

@@ -22,7 +22,7 @@ from vastskyd.manager.state.job_types import CANCELLED
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.marks import has_marks, moving_segments, targets_of
 from vastskyd.manager.state.shortage import join_names
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
 from vastskyd.model.errors import CancelledError, ConflictError
 from vastskyd.model.ids import DiskId, NodeId, VolumeId
@@ -69,8 +69,7 @@ def balance(context: PlanningContext) -> None:
 
 
 def moving_jobs(context: PlanningContext) -> list[Job]:
-    jobs = context.records.jobs.values()
-    return [job for job in jobs if job.kind in MOVING_JOBS and job.state is JobState.RUNNING]
+    return context.all_running_jobs(*MOVING_JOBS)
 
 
 def moves_of(context: PlanningContext, job: Job) -> list[tuple[Volume, Segment]]:

@@ -30,7 +30,7 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.placement import PlacedExtent, describe_legs
 from vastskyd.manager.state.sector_sizes import class_choices, place_matching_leg, sector_size_note
 from vastskyd.manager.state.shortage import class_note
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.records import (
     AttachmentState,
@@ -45,7 +45,6 @@ from vastskyd.model.cluster.records import (
     Volume,
     VolumeState,
 )
-from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.state.quorum import write_quorum
@@ -65,22 +64,15 @@ def change_copies(context: PlanningContext) -> None:
                 add_missing_legs(context, volume.id, segment.index)
             if traits.mirrored and segment.layout is None:
                 _remove_legs(context, volume.id, segment.index)
-    for job in running_changes(context):
-        volume_now = context.records.volumes.get(VolumeId(job.subject))
-        if volume_now is None:
-            context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
-        elif is_changed(context, volume_now):
-            is_clone = job.kind is JobKind.CLONE
-            copied = f"volume {volume_now.name} is fully copied and no longer depends on its source"
-            context.end_job(job, copied if is_clone else _outcome(context, volume_now))
+    # Here, because a later rule may add another leg, which these jobs would then wait for.
+    context.follow_jobs(_end_if_changed, JobKind.CHANGE, JobKind.CLONE)
 
 
-def running_changes(context: PlanningContext) -> list[Job]:
-    return [
-        job
-        for job in context.records.jobs.values()
-        if job.kind in (JobKind.CHANGE, JobKind.CLONE) and job.state is JobState.RUNNING
-    ]
+def _end_if_changed(context: PlanningContext, job: Job) -> None:
+    volume = context.job_volume(job)
+    if is_changed(context, volume):
+        copied = f"volume {volume.name} is fully copied and no longer depends on its source"
+        context.end_job(job, copied if job.kind is JobKind.CLONE else _outcome(context, volume))
 
 
 def with_geometry(volume: Volume, copies: int, layout: Layout, *, auto_legs: bool) -> Volume:

@@ -10,7 +10,7 @@ from vastskyd.manager.rules.disk_discovery import remember_retired
 from vastskyd.manager.rules.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.job_types import CANCELLED
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import SERVING, Disk, DiskState, LegState, Segment, Severity
@@ -118,11 +118,13 @@ def host_hint(node: NodeId, volumes_only_on: list[str]) -> str:
 
 
 def follow_retirements(context: PlanningContext) -> None:
-    for job in list(context.records.jobs.values()):
-        if job.kind is JobKind.RETIRE and job.state is JobState.RUNNING:
-            disk = context.records.disks.get(DiskId(job.subject))
-            if disk is not None:
-                _continue_retirement(context, disk)
+    context.follow_jobs(follow_retirement, JobKind.RETIRE)
+
+
+def follow_retirement(context: PlanningContext, job: Job) -> None:
+    disk = context.records.disks.get(DiskId(job.subject))
+    if disk is not None:
+        _continue_retirement(context, disk)
 
 
 def _continue_retirement(context: PlanningContext, disk: Disk) -> None:

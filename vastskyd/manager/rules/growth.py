@@ -36,7 +36,7 @@ from vastskyd.manager.state.pools import (
 )
 from vastskyd.manager.state.sector_sizes import place_replacement
 from vastskyd.manager.state.uses import have_size
-from vastskyd.model.cluster.jobs import JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     SERVING,
@@ -55,7 +55,6 @@ from vastskyd.model.errors import (
     UnreachableError,
     VastskyError,
 )
-from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import align_up, format_unrounded
 
 _MAY_RETURN = SERVING | {DiskState.MISSING}
@@ -111,15 +110,15 @@ def grow_volumes(context: PlanningContext) -> None:
     for volume in context.volumes():
         if volume.growing and _move_lost_legs(context, volume):
             _finish_if_ready(context, context.records.volumes[volume.id])
-    for job in list(context.records.jobs.values()):
-        if job.kind is not JobKind.GROW or job.state is not JobState.RUNNING:
-            continue
-        grown = context.records.volumes.get(VolumeId(job.subject))
-        if grown is None:
-            context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
-        elif not (is_growing(grown) or grown.queued_bytes) and _has_new_size(context, grown):
-            message = f"volume {grown.name} has {format_unrounded(grown.usable_bytes)} now"
-            context.end_job(job, message)
+    context.follow_jobs(follow_growth, JobKind.GROW)
+
+
+def follow_growth(context: PlanningContext, job: Job) -> None:
+    """Ends the job when the volume and its device have the new size."""
+    volume = context.job_volume(job)
+    if not (is_growing(volume) or volume.queued_bytes) and _has_new_size(context, volume):
+        message = f"volume {volume.name} has {format_unrounded(volume.usable_bytes)} now"
+        context.end_job(job, message)
 
 
 def give_up_growth(context: PlanningContext, volume: Volume) -> None:

@@ -26,7 +26,7 @@ from vastskyd.manager.state.pools import (
     pool_report,
     previous_versions,
 )
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pools import Pool, PoolStep, Snapshot, StepKind
 from vastskyd.model.cluster.records import Severity, Volume
@@ -124,9 +124,7 @@ def follow_pools(context: PlanningContext) -> None:
         for snapshot in volume.pool.snapshots:
             if snapshot.device in volume.pool.pending:
                 _follow_snapshot(context, context.records.volumes[volume.id], snapshot, report)
-    for job in list(context.records.jobs.values()):
-        if job.kind is JobKind.SNAPSHOT and job.state is JobState.RUNNING:
-            _follow_job(context, job)
+    context.follow_jobs(follow_snapshot_job, JobKind.SNAPSHOT)
 
 
 def _record_steps(context: PlanningContext, volume: Volume, pool: Pool, report: PoolReport) -> None:
@@ -222,14 +220,13 @@ def _snapshot_name(job: Job) -> str:
     return job.about.rpartition("@")[2]
 
 
-def _follow_job(context: PlanningContext, job: Job) -> None:
+def follow_snapshot_job(context: PlanningContext, job: Job) -> None:
     """Ends the job when the snapshot exists, and is attached or detached as requested."""
     volume = context.records.volumes.get(VolumeId(job.subject))
     pool = None if volume is None else volume.pool
     snapshot = None if volume is None else find_snapshot(volume, _snapshot_name(job))
     if volume is None or pool is None or snapshot is None:
-        context.fail_job(job, ConflictError(f"snapshot {job.about} was deleted"))
-        return
+        raise ConflictError(f"snapshot {job.about} was deleted")
     if snapshot.device in pool.pending or not has_metadata(volume):
         return
     if volume.user_attachment() is None:

@@ -4,7 +4,6 @@ from collections import Counter
 
 from vastskyd.manager.rules.copy_changes import (
     is_changed,
-    running_changes,
     start_change,
     wait_for_space,
     with_geometry,
@@ -14,6 +13,7 @@ from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.conversion_space import conversion_shortage
 from vastskyd.manager.state.geometry import legs_for
+from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Layout, Volume, VolumeState
 from vastskyd.model.ids import VolumeId
 
@@ -46,7 +46,8 @@ def widen_volumes(context: PlanningContext) -> None:
 
 
 def _is_one_changing(context: PlanningContext) -> bool:
-    changing = (context.records.volumes.get(VolumeId(j.subject)) for j in running_changes(context))
+    jobs = context.all_running_jobs(JobKind.CHANGE, JobKind.CLONE)
+    changing = (context.records.volumes.get(VolumeId(job.subject)) for job in jobs)
     return any(each and each.auto_legs and not wait_for_space(context, each) for each in changing)
 
 

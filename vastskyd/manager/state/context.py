@@ -40,7 +40,13 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.cluster.smart import SmartLimits
 from vastskyd.model.cluster.stores import CertificateOrder, KeyPair
-from vastskyd.model.errors import TEXT_LENGTH_MAX, FailedError, NotFoundError, VastskyError
+from vastskyd.model.errors import (
+    TEXT_LENGTH_MAX,
+    ConflictError,
+    FailedError,
+    NotFoundError,
+    VastskyError,
+)
 from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.ranges import difference
 
@@ -267,6 +273,23 @@ class PlanningContext(msgspec.Struct, frozen=True):
     def all_running_jobs(self, *kinds: JobKind) -> list[Job]:
         jobs = self.records.jobs.values()
         return [job for job in jobs if job.state is JobState.RUNNING and job.kind in kinds]
+
+    def follow_jobs(
+        self, follow: "Callable[[PlanningContext, Job], None]", *kinds: JobKind
+    ) -> None:
+        """Calls `follow` for each running job of these kinds. A VastskyError fails the job."""
+        for job in self.all_running_jobs(*kinds):
+            try:
+                follow(self, job)
+            except VastskyError as error:
+                self.fail_job(job, error)
+
+    def job_volume(self, job: Job) -> Volume:
+        """Returns the volume that the job works on, or raises the error that fails the job."""
+        volume = self.records.volumes.get(VolumeId(job.subject))
+        if volume is None:
+            raise ConflictError(f"volume {job.about} was deleted")
+        return volume
 
     def running_jobs(self, *kinds: JobKind, subject: str, node: str = "") -> list[Job]:
         """With `node`, returns the jobs of that user of a shared volume instead."""

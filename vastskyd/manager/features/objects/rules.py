@@ -26,11 +26,11 @@ from vastskyd.manager.features.objects.status import (
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import assembly_progress, volume_status
 from vastskyd.manager.state.services import is_stopped, service_report
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.cluster.stores import is_foreign
-from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError, VastskyError
+from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError
 from vastskyd.model.ids import VolumeId
 
 
@@ -56,12 +56,7 @@ def follow_stores(context: PlanningContext) -> None:
     for store in all_stores(context.records):
         if not (store.settings.deleting or store.settings.releasing):
             _admit_sets(context, _record_index(context, renew_certificate(context, store)))
-    for job in list(context.records.jobs.values()):
-        if job.state is JobState.RUNNING and job.kind in (JobKind.STORE, JobKind.REVOKE):
-            try:
-                _follow_job(context, job)
-            except VastskyError as error:
-                context.fail_job(job, error)
+    context.follow_jobs(_follow_job, JobKind.STORE, JobKind.REVOKE)
     follow_removals(context)
 
 

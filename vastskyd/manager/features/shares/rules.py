@@ -16,7 +16,7 @@ from vastskyd.manager.rules.deletion import (
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.job_types import JobType, Progress
 from vastskyd.manager.state.services import is_stopped, service_report, service_state
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import (
     Volume,
 )
@@ -25,11 +25,7 @@ from vastskyd.model.errors import (
     ConflictError,
     DeviceError,
     UnreachableError,
-    VastskyError,
 )
-from vastskyd.model.ids import VolumeId
-
-_KINDS = (JobKind.SHARE, JobKind.DELETE)
 
 
 def start_share_job(context: PlanningContext, volume: Volume, total_bytes: int = 0) -> Job:
@@ -53,23 +49,13 @@ def attach_new_service(context: PlanningContext, volume: Volume) -> None:
 
 
 def follow_shares(context: PlanningContext) -> None:
-    for job in list(context.records.jobs.values()):
-        if job.state is not JobState.RUNNING or job.kind not in _KINDS:
-            continue
-        volume = context.records.volumes.get(VolumeId(job.subject))
-        try:
-            if volume is None:
-                context.fail_job(job, ConflictError(f"volume {job.about} was deleted"))
-            elif job.kind is JobKind.SHARE:
-                _follow_start(context, job, volume)
-            elif volume.store is None:
-                _follow_deletion(context, job, volume)
-        except VastskyError as error:
-            context.fail_job(job, error)
+    context.follow_jobs(_follow_start, JobKind.SHARE)
+    context.follow_jobs(_follow_deletion, JobKind.DELETE)
 
 
-def _follow_start(context: PlanningContext, job: Job, volume: Volume) -> None:
+def _follow_start(context: PlanningContext, job: Job) -> None:
     """Ends the job, or raises its error. The head keeps trying after the job has failed."""
+    volume = context.job_volume(job)
     if not is_share(volume):
         raise ConflictError(f"share {volume.name} was removed")
     on = volume.user_attachment()
@@ -100,9 +86,10 @@ def _follow_start(context: PlanningContext, job: Job, volume: Volume) -> None:
         )
 
 
-def _follow_deletion(context: PlanningContext, job: Job, volume: Volume) -> None:
+def _follow_deletion(context: PlanningContext, job: Job) -> None:
     """Deletes the volume of a removed share once it is detached, or raises the job's error."""
-    if context.running_jobs(JobKind.DETACH, subject=volume.id):
+    volume = context.job_volume(job)
+    if volume.store is not None or context.running_jobs(JobKind.DETACH, subject=volume.id):
         return
     hint = (
         "the share is removed, but its volume remains; when it is not in use, run `vastskyctl"
