@@ -32,7 +32,7 @@ MUTANTS = (
         "guest-disk-restored-visible",
         "a restored guest disk is probed by its head",
         "vastskyd/manager/features/backups/restores.py",
-        ("for_guest=original.for_guest,", "for_guest=False,"),
+        ("values_of(original, BACKED_UP),", "{},"),
         f"{_GUESTS}::test_backup_restores_a_guest_disk",
     ),
     mutant(

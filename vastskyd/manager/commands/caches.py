@@ -1,26 +1,14 @@
-"""Handles requests to change the cache mode of volumes."""
+"""Sets the cluster's default cache mode, and checks the cache mode of a volume."""
 
 import msgspec
 
 from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.api.requests import SetClusterCache, SetVolumeCache
+from vastskyd.model.api.requests import SetClusterCache
 from vastskyd.model.cluster.records import CacheMode, Role, Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
-
-
-def set_volume_cache(context: PlanningContext, request: SetVolumeCache) -> None:
-    """Sets the volume's cache mode. Its head then reconnects the legs."""
-    volume = context.records.volume(request.volume)
-    if volume.cache is request.cache:
-        return
-    changed = msgspec.structs.replace(volume, cache=request.cache)
-    check_cache(context, changed)
-    context.records.put(changed)
-    message = f"volume {volume.name}: its cache mode is {request.cache} from now on"
-    context.event(Severity.INFO, "cache-set", volume.id, message)
 
 
 def set_cluster_cache(context: PlanningContext, request: SetClusterCache) -> None:

@@ -7,8 +7,8 @@ clone can be used at once, and has every write when its own copies take over.
 
 import msgspec
 
-from vastskyd.manager.commands.copies import check_layout
-from vastskyd.manager.commands.guest_disks import check_guest_sectors, check_managers
+from vastskyd.manager.commands.guest_disks import check_managers
+from vastskyd.manager.commands.settings import check_guest_sectors, check_volume
 from vastskyd.manager.commands.snapshots import (
     check_space,
     check_steps,
@@ -39,6 +39,7 @@ from vastskyd.manager.state.pools import (
     supports_unzeroed,
 )
 from vastskyd.manager.state.sector_sizes import sector_bytes
+from vastskyd.manager.state.volumes import check_name_free, new_volume
 from vastskyd.model.api.requests import CloneVolume
 from vastskyd.model.clone_sources import source_disk
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -52,7 +53,8 @@ from vastskyd.model.cluster.records import (
     Volume,
     VolumeState,
 )
-from vastskyd.model.errors import ConflictError, ExistsError
+from vastskyd.model.cluster.volume_settings import INHERITED, values_of
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import volume_name
 from vastskyd.model.units import GRAIN_BYTES, align_up, format_unrounded
 
@@ -68,11 +70,7 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     """Records the clone, and returns the job that ends when it has been copied."""
     source = context.records.volume(request.volume)
     name = volume_name(request.name)
-    if context.records.volume_named(name) is not None:
-        raise ExistsError(
-            f"there is a volume {name} already",
-            hint=f"use another name; `vastskyctl volume show {name}` shows the existing volume",
-        )
+    check_name_free(context, name)
     snapshot = get_snapshot(context, source.id, request.snapshot)[2] if request.snapshot else None
     check_pools(context, "a clone")
     check_copied(context, source, "be cloned")
@@ -87,7 +85,7 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     if snapshot is None:
         check_space(context, source, pool, "be cloned")
     size_bytes = source.size_bytes if snapshot is None else snapshot.size_bytes
-    clone = _new_volume(context, source, name, size_bytes, request.copies)
+    clone = _new_clone(context, source, name, size_bytes, request.copies)
     clone = _with_options(context, source, clone, request)
     space = PoolSpace(0, align_up(clone.size_bytes))
     if is_thin(source) and _supports_thin_clones(context, source):
@@ -131,6 +129,7 @@ def _with_options(
         clone, size_bytes=size_bytes, labels=labels, for_guest=for_guest
     )
     check_managers(context, clone)
+    check_volume(context, clone, ("layout", "labels"))
     return clone
 
 
@@ -176,31 +175,24 @@ def _check_count(source: Volume, pool: Pool) -> None:
         )
 
 
-def _new_volume(
+def _new_clone(
     context: PlanningContext, source: Volume, name: str, size_bytes: int, copies: int
 ) -> Volume:
-    """A clone has its source's parity, unless a number of copies is specified."""
+    """Returns the clone's record. It has its source's parity unless `copies` is specified."""
     count, layout = source.copies, source.layout
     if copies or not LAYOUTS[layout].parity_legs:
         wanted = layout if LAYOUTS[layout].mirrored else DEFAULT_LAYOUT
         count, layout = wanted_copies(max(size_bytes, VOLUME_MIN_BYTES), copies or count, wanted)
-    check_layout(context, layout)
-    return Volume(
+    return new_volume(
+        context,
+        values_of(source, INHERITED),
         id=new_volume_id(context),
         name=name,
         size_bytes=size_bytes,
         copies=count,
         layout=layout,
         state=VolumeState.AVAILABLE,
-        segments=(),
         epoch=_FIRST_EPOCH,
-        created_s=context.wall_s,
         sector_bytes=sector_bytes(context, source),
-        transport=source.transport,
-        disk_class=source.disk_class,
-        local_copy=source.local_copy,
-        key_id=source.key_id,
-        cache=source.cache,
-        shared=source.shared,
         auto_legs=source.auto_legs and not copies,
     )

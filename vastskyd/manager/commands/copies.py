@@ -23,6 +23,7 @@ from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.sector_sizes import sector_size_note
 from vastskyd.manager.state.shortage import class_note
+from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.api.requests import SetCopies, SetLayout
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check, uses_parity
@@ -33,7 +34,6 @@ from vastskyd.model.cluster.records import (
     Layout,
     Segment,
     Volume,
-    VolumeState,
 )
 from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, UnreachableError
 from vastskyd.model.ids import NodeId
@@ -149,11 +149,7 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
         raise InvalidError(
             f"a volume cannot have {copies} copies", hint=f"ask for 1 to {COPIES_MAX}"
         )
-    if volume.state is not VolumeState.AVAILABLE:
-        raise ConflictError(
-            f"volume {volume.name} is still being created",
-            hint="wait for its job, which `vastskyctl job list --running` shows",
-        )
+    check_created(volume)
     check_copied(context, volume, "change its legs")
     if copies > 1 and not LAYOUTS[layout].redundant:
         raise ConflictError(

@@ -1,4 +1,4 @@
-"""Executes the requests to grow and rename volumes."""
+"""Executes the request to grow a volume."""
 
 import msgspec
 
@@ -9,12 +9,11 @@ from vastskyd.manager.state.guest_disks import older_managers, rounded_size
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.new_segments import check_thin_size, place_for
 from vastskyd.manager.state.pools import check_pool_created, check_pool_size, is_growing, is_thin
-from vastskyd.model.api.requests import GrowVolume, RenameVolume
+from vastskyd.manager.state.volumes import WAIT_HINT, check_created
+from vastskyd.model.api.requests import GrowVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Severity, Volume, VolumeState
-from vastskyd.model.cluster.serving import mount_point
-from vastskyd.model.errors import ConflictError, ExistsError
-from vastskyd.model.ids import volume_name
+from vastskyd.model.cluster.records import Volume, VolumeState
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.state.reported_state import VolumeCondition
 from vastskyd.model.units import align_up, format_unrounded
 
@@ -59,12 +58,9 @@ def _queue(context: PlanningContext, clone: Volume, size_bytes: int) -> None:
 
 def _check(context: PlanningContext, volume: Volume, size_bytes: int) -> None:
     check_pool_created(volume)
-    is_new = volume.state is not VolumeState.AVAILABLE
-    if is_new or is_growing(volume) or volume.queued_bytes:
-        raise ConflictError(
-            f"volume {volume.name} is {'still being created' if is_new else 'growing already'}",
-            hint="wait for its job, which `vastskyctl job list --running` shows",
-        )
+    check_created(volume)
+    if is_growing(volume) or volume.queued_bytes:
+        raise ConflictError(f"volume {volume.name} is growing already", hint=WAIT_HINT)
     if size_bytes < volume.size_bytes:
         raise ConflictError(
             f"volume {volume.name} has {format_unrounded(volume.usable_bytes)}, and cannot shrink",
@@ -89,25 +85,3 @@ def check_head_release(context: PlanningContext, volume: Volume, what: str) -> N
             f" vastskyd, which cannot {what} while it is in use",
             hint="upgrade vastskyd there first, or detach the volume",
         )
-
-
-def rename_volume(context: PlanningContext, request: RenameVolume) -> None:
-    """Renames the volume. Its head then renames the device."""
-    volume, name = context.records.volume(request.volume), volume_name(request.name)
-    if name == volume.name:
-        return
-    if context.records.volume_named(name) is not None:
-        raise ExistsError(
-            f"there is a volume {name} already",
-            hint=f"use another name; `vastskyctl volume show {name}` shows the existing volume",
-        )
-    if volume.serving is not None and volume.serving.units:
-        raise ConflictError(
-            f"{', '.join(volume.serving.units)} expects volume {volume.name} at"
-            f" {mount_point(volume.name)}",
-            hint=f"remove its units: `vastskyctl volume serve {volume.name} --mount --no-units`",
-        )
-    check_head_release(context, volume, "rename it")
-    context.records.put(msgspec.structs.replace(volume, name=name))
-    message = f"volume {volume.name} is now named {name}"
-    context.event(Severity.INFO, "volume-renamed", volume.id, message)

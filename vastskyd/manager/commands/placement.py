@@ -14,15 +14,13 @@ from vastskyd.manager.state.disk_classes import check_class, is_outside_class
 from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.new_segments import suitable
 from vastskyd.model.api.requests import (
-    CreateVolume,
     Rebalance,
     SetDiskClass,
-    SetLocalCopy,
     SetVolumeClass,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Layout, Severity, Volume
+from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError, UnreachableError
 from vastskyd.model.ids import NodeId, class_name
 
@@ -87,18 +85,6 @@ def _checked_move_bytes(context: PlanningContext, volume: Volume) -> int:
     return total_bytes
 
 
-def set_local_copy(context: PlanningContext, request: SetLocalCopy) -> None:
-    volume = context.records.volume(request.volume)
-    if volume.local_copy == request.local_copy:
-        return
-    if request.local_copy:
-        _check_local_copy(context, volume.layout)
-    context.records.put(msgspec.structs.replace(volume, local_copy=request.local_copy, home=None))
-    what = "keeps a copy" if request.local_copy else "no longer keeps a copy"
-    message = f"volume {volume.name} {what} on its head"
-    context.event(Severity.INFO, "local-copy-set", volume.id, message)
-
-
 def rebalance(context: PlanningContext, request: Rebalance) -> Job:
     """Starts rebalancing and returns its job, or the one that is running."""
     cluster = context.records.the_cluster()
@@ -116,22 +102,15 @@ def _restart(context: PlanningContext, request: Rebalance | SetVolumeClass) -> N
         context.balancing.restart()
 
 
-def check_new_placement(
-    context: PlanningContext, request: CreateVolume, layout: Layout
-) -> NodeId | None:
-    """Validates the placement options of a new volume. Returns the node that should get a copy."""
-    check_class(context, request.disk_class)
-    if request.disk_class:
-        _check_managers(context, "a disk class")
-    if request.local_copy:
-        _check_local_copy(context, layout)
-    return context.records.node(request.near).id if request.near else None
+def check_volume_class(context: PlanningContext, volume: Volume) -> None:
+    check_class(context, volume.disk_class)
+    _check_managers(context, "a disk class")
 
 
-def _check_local_copy(context: PlanningContext, layout: Layout) -> None:
-    if LAYOUTS[layout].parity_legs:
+def check_local_copy(context: PlanningContext, volume: Volume) -> None:
+    if LAYOUTS[volume.layout].parity_legs:
         raise ConflictError(
-            f"layout {layout} has no complete copy to keep on the head",
+            f"layout {volume.layout} has no complete copy to keep on the head",
             hint="a local copy needs layout raid1 or mirror",
         )
     _check_managers(context, "a local copy")

@@ -7,7 +7,8 @@ the list alone says where to attach a new one.
 import ipaddress
 
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
-from vastskyd.manager.commands.volumes import check_attachable, standby_heads
+from vastskyd.manager.commands.settings import standby_heads
+from vastskyd.manager.commands.volumes import check_attachable
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.records import Node, Role, Volume
 from vastskyd.model.errors import ConflictError, InvalidError

@@ -19,7 +19,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import find_snapshot, free_name, time_name
-from vastskyd.manager.state.services import how_to_detach
+from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached
 from vastskyd.model.api.requests import (
     AttachSnapshot,
     CreateSnapshot,
@@ -36,7 +36,7 @@ from vastskyd.model.cluster.pools import (
     SnapshotSchedule,
     StepKind,
 )
-from vastskyd.model.cluster.records import AttachmentState, Severity, Volume, VolumeState
+from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
@@ -104,12 +104,9 @@ def ensure_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]
     """Returns the volume with its pool, and places the segments of a new pool if it has none."""
     if volume.pool is not None:
         return volume, volume.pool
-    if volume.state is not VolumeState.AVAILABLE or volume.growing:
-        doing = "growing" if volume.growing else "still being created"
-        raise ConflictError(
-            f"volume {volume.name} is {doing}",
-            hint="wait for its job, which `vastskyctl job list --running` shows",
-        )
+    if volume.growing:
+        raise ConflictError(f"volume {volume.name} is growing", hint=WAIT_HINT)
+    check_created(volume)
     check_pools(context, "a snapshot")
     return with_pool(context, volume)
 
@@ -143,13 +140,7 @@ def delete_snapshot(context: PlanningContext, request: DeleteSnapshot) -> None:
 def roll_back_volume(context: PlanningContext, request: RollBackVolume) -> None:
     """Rolls the volume back to the snapshot. Its previous contents become another snapshot."""
     volume, pool, snapshot = get_snapshot(context, request.volume, request.snapshot)
-    attachment = volume.user_attachment()
-    if attachment is not None:
-        raise BusyError(
-            f"volume {volume.name} is attached on {attachment.head}",
-            hint=f"{how_to_detach(volume)}, then attach it again after the rollback:"
-            f" `vastskyctl volume detach {volume.name}`",
-        )
+    check_detached(volume, ", then attach it again after the rollback")
     if snapshot.device in pool.pending:
         raise ConflictError(
             f"snapshot {volume.name}@{snapshot.name} does not exist yet",

@@ -10,7 +10,6 @@ from vastskyd.manager.commands import (
     disks,
     failures,
     growth,
-    guest_disks,
     jobs,
     join,
     keys,
@@ -20,9 +19,9 @@ from vastskyd.manager.commands import (
     nodes,
     placement,
     serving,
+    settings,
     snapshots,
     transports,
-    uses,
     volumes,
 )
 from vastskyd.manager.rules import certificates
@@ -39,23 +38,17 @@ Command = Callable[[PlanningContext, Any], Record | None]
 def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
     return {
         # Volumes
+        **settings.SETTERS,
         requests.CreateVolume: volumes.create_volume,
         requests.DeleteVolume: volumes.delete_volume,
         requests.AttachVolume: volumes.attach_volume,
         requests.DetachVolume: volumes.detach_volume,
         requests.FailoverVolume: volumes.failover_volume,
         requests.MoveVolume: volumes.move_volume,
-        requests.SetShared: uses.set_shared,
         requests.ScrubVolume: volumes.scrub_volume,
-        requests.SetStandby: volumes.set_standby,
         requests.GrowVolume: growth.grow_volume,
-        requests.RenameVolume: growth.rename_volume,
-        requests.SetLabels: guest_disks.set_labels,
-        requests.SetForGuest: guest_disks.set_for_guest,
         requests.SetCopies: copies.set_copies,
         requests.SetLayout: copies.set_layout,
-        requests.SetVolumeCache: caches.set_volume_cache,
-        requests.SetVolumeTransport: transports.set_volume_transport,
         requests.ServeVolume: serving.serve_volume,
         requests.ServeMount: mounts.serve_mount,
         requests.StopServing: serving.stop_serving,
@@ -78,7 +71,6 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         # Placement
         requests.SetDiskClass: placement.set_disk_class,
         requests.SetVolumeClass: placement.set_volume_class,
-        requests.SetLocalCopy: placement.set_local_copy,
         requests.Rebalance: placement.rebalance,
         # The cluster
         requests.SetCopiesApart: nodes.set_copies_apart,

@@ -1,11 +1,11 @@
-"""Handles requests to change the transport of volumes."""
+"""Sets the cluster's default transport, and checks the transport of a volume."""
 
 import msgspec
 
 from vastskyd.manager.rules.releases import check_reported
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.sector_sizes import differing_disks, sector_bytes
-from vastskyd.model.api.requests import SetClusterTransport, SetVolumeTransport
+from vastskyd.model.api.requests import SetClusterTransport
 from vastskyd.model.cluster.records import Encryption, Node, Role, Severity, Transport, Volume
 from vastskyd.model.errors import ConflictError
 
@@ -15,21 +15,6 @@ _MISSING = {
     Transport.ISCSI: "`apt install open-iscsi`, or `dnf install iscsi-initiator-utils`",
     Transport.NVME: "`modprobe nvme-tcp`; this needs a kernel with NVME_HOST_AUTH, as in Debian 13",
 }
-
-
-def set_volume_transport(context: PlanningContext, request: SetVolumeTransport) -> None:
-    """Sets the volume's transport. `manager/rules/transport_changes.py` switches its legs."""
-    volume = context.records.volume(request.volume)
-    if volume.transport is request.transport:
-        return
-    changed = msgspec.structs.replace(volume, transport=request.transport)
-    check_transport(context, request.transport)
-    _check_sectors(context, changed)
-    if volume.attachment is not None:
-        check_head(context, context.records.nodes[volume.attachment.head], changed)
-    context.records.put(changed)
-    message = f"volume {volume.name}: its legs use {request.transport} from now on"
-    context.event(Severity.INFO, "transport-set", volume.id, message)
 
 
 def set_cluster_transport(context: PlanningContext, request: SetClusterTransport) -> None:
@@ -73,6 +58,13 @@ def check_transport(context: PlanningContext, transport: Transport) -> None:
                 "just started, try again in a moment"
             ),
         )
+
+
+def check_volume_transport(context: PlanningContext, volume: Volume) -> None:
+    check_transport(context, volume.transport)
+    _check_sectors(context, volume)
+    if volume.attachment is not None:
+        check_head(context, context.records.nodes[volume.attachment.head], volume)
 
 
 def _check_sectors(context: PlanningContext, volume: Volume) -> None:

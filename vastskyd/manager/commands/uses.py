@@ -11,7 +11,6 @@ from vastskyd.manager.rules.uses import end_attach_jobs, withdraw_use
 from vastskyd.manager.state.alignment import check_alignment
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import live_uses, use_on, with_state, with_use
-from vastskyd.model.api.requests import SetShared
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity, Volume
 from vastskyd.model.cluster.uses import USERS_MAX, UseState
@@ -21,31 +20,13 @@ from vastskyd.model.ids import NodeId
 FEATURE = "sharing a volume"
 
 
-def set_shared(context: PlanningContext, request: SetShared) -> None:
-    volume = context.records.volume(request.volume)
-    if volume.shared is request.shared:
-        return
-    if (on := volume.user_attachment()) is not None:
-        raise BusyError(
-            f"volume {volume.name} is attached on {on.head}",
-            hint=f"detach it first: `vastskyctl volume detach {volume.name}`",
-        )
-    changed = msgspec.structs.replace(volume, shared=request.shared)
-    check_shared(context, changed)
-    check_alignment(context, changed, changed.standby if changed.shared else ())
-    context.records.put(changed)
-    message = f"volume {volume.name} is {'shared' if request.shared else 'no longer shared'}"
-    context.event(Severity.INFO, "shared-set", volume.id, message)
-
-
 def check_shared(context: PlanningContext, volume: Volume) -> None:
     """Raises ConflictError if the volume cannot be shared. An older manager would revoke its uses,
     and an older storage host would not record them for a rebuild of the database."""
-    if not volume.shared:
-        return
     check_not_shared_and_served(volume)
     online = (node for node in context.records.nodes if context.node_status[node].online)
     check_releases(context, {*online, *managers_of(context.records.the_cluster())})
+    check_alignment(context, volume, volume.standby)
 
 
 def check_releases(context: PlanningContext, nodes: Iterable[NodeId]) -> None:

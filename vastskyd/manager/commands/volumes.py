@@ -5,21 +5,15 @@ Each function validates the request and changes the records. The rules and the n
 
 import msgspec
 
-from vastskyd.manager.commands.caches import check_cache
-from vastskyd.manager.commands.copies import (
-    check_layout,
-    check_raid456,
-)
-from vastskyd.manager.commands.guest_disks import check_managers
+from vastskyd.manager.commands.copies import check_raid456
 from vastskyd.manager.commands.keys import check_key, key_for_new_volume
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
-from vastskyd.manager.commands.placement import check_new_placement
 from vastskyd.manager.commands.service_checks import check_service_head
-from vastskyd.manager.commands.transports import check_head, check_transport
+from vastskyd.manager.commands.settings import check_volume
+from vastskyd.manager.commands.transports import check_head
 from vastskyd.manager.commands.uses import (
     FEATURE,
     add_user,
-    check_shared,
     move_head,
     not_shared,
     remove_users,
@@ -38,10 +32,16 @@ from vastskyd.manager.state.geometry import wanted_geometry
 from vastskyd.manager.state.guest_disks import check_guest_size, rounded_size
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.new_ids import new_volume_id
-from vastskyd.manager.state.new_segments import new_segments, place_new, place_widest
-from vastskyd.manager.state.sector_sizes import common_sector_bytes
+from vastskyd.manager.state.new_segments import place_new, place_widest
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.manager.state.uses import live_uses, with_first_use
+from vastskyd.manager.state.volumes import (
+    add_volume,
+    check_created,
+    check_detached,
+    check_name_free,
+    new_volume,
+)
 from vastskyd.model.api.requests import (
     AttachVolume,
     CreateVolume,
@@ -50,26 +50,23 @@ from vastskyd.model.api.requests import (
     FailoverVolume,
     MoveVolume,
     ScrubVolume,
-    SetStandby,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check, uses_parity
 from vastskyd.model.cluster.records import (
+    VOLUME_FIELDS,
     Attachment,
     AttachmentState,
     Node,
     Role,
     Severity,
     Volume,
-    VolumeState,
 )
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
-    ExistsError,
-    InvalidError,
     UnreachableError,
 )
 from vastskyd.model.ids import NodeId, volume_name
@@ -78,12 +75,25 @@ from vastskyd.model.units import SECTOR_BYTES
 
 def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
     """Places the new volume and returns the job that ends when its extents are prepared."""
-    name = volume_name(request.name)
-    if context.records.volume_named(name) is not None:
-        raise ExistsError(
-            f"there is a volume {name} already",
-            hint=f"choose another name; `vastskyctl volume show {name}` shows the existing volume",
-        )
+    volume = _requested_volume(context, request)
+    near = context.records.node(request.near).id if request.near else None
+    policy = placement_policy(
+        context, volume.copies, volume.layout, volume.disk_class, near, volume.key_id
+    )
+    if request.for_guest:
+        policy = msgspec.structs.replace(policy, sector_bytes=SECTOR_BYTES)
+    place = place_widest if request.auto_legs else place_new
+    size_bytes = request.size_bytes + volume.header_bytes
+    placed, metadata_bytes = place(context, size_bytes, policy, volume.pool)
+    volume = msgspec.structs.replace(volume, home=near if volume.local_copy else None)
+    add_volume(context, volume, placed, metadata_bytes)
+    total_bytes = sum(extent.length_bytes for each in placed for extent in each.all_extents())
+    return context.start_job(JobKind.CREATE, volume.id, volume.name, total_bytes=total_bytes)
+
+
+def _requested_volume(context: PlanningContext, request: CreateVolume) -> Volume:
+    """Returns the checked volume. An option of the request sets the field of the same name."""
+    check_name_free(context, volume_name(request.name))
     if request.for_guest:
         check_guest_size(request.size_bytes)
     labels = changed_labels((), request.labels)
@@ -95,84 +105,27 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
         request.legs,
         auto_legs=request.auto_legs,
     )
-    transport = request.transport or context.records.the_cluster().transport
-    check_transport(context, transport)
-    check_layout(context, layout)
-    if LAYOUTS[layout].parity_legs:
-        check_raid456(context, *request.standby)
     if request.thin:
         check_pools(context, "a thin volume")
     key_id = key_for_new_volume(context) if request.encrypt else ""
-    near = check_new_placement(context, request, layout)
-    policy = placement_policy(context, copies, layout, request.disk_class, near, key_id)
-    if request.for_guest:
-        policy = msgspec.structs.replace(policy, sector_bytes=SECTOR_BYTES)
-    place = place_widest if request.auto_legs else place_new
-    pool = new_pool(context, request.size_bytes, request.standby) if request.thin else None
     size_bytes = request.size_bytes + header_bytes(key_id)
-    placed, metadata_bytes = place(context, size_bytes, policy, pool)
-    volume = Volume(
+    options = msgspec.structs.asdict(request)
+    settings = {name: options[name] for name in VOLUME_FIELDS if options.get(name) is not None}
+    volume = new_volume(
+        context,
+        settings,
         id=new_volume_id(context),
-        name=name,
         size_bytes=rounded_size(size_bytes, for_guest=request.for_guest),
-        copies=len(placed[0].extents),
+        copies=copies,
         layout=layout,
-        state=VolumeState.CREATING,
-        segments=(),
-        standby=standby_heads(context, request.standby),
-        created_s=context.wall_s,
-        sector_bytes=common_sector_bytes(context, placed),
-        transport=transport,
-        pool=pool,
+        pool=new_pool(context, request.size_bytes, request.standby) if request.thin else None,
         labels=labels,
-        for_guest=request.for_guest,
         key_id=key_id,
         unformatted=request.encrypt,
-        auto_legs=request.auto_legs,
-        disk_class=request.disk_class,
-        local_copy=request.local_copy,
-        home=near if request.local_copy else None,
-        cache=request.cache or context.records.the_cluster().cache,
-        shared=request.shared,
     )
-    check_shared(context, volume)
-    check_key(context, volume, *volume.standby)
-    check_alignment(context, volume, volume.standby)
-    if request.cache is not None:  # the default falls back to write-through instead
-        check_cache(context, volume)
-    check_managers(context, volume)
-    volume, segments = new_segments(context, volume, placed, metadata_bytes)
-    context.records.put(msgspec.structs.replace(volume, segments=segments))
-    total_bytes = sum(extent.length_bytes for each in placed for extent in each.all_extents())
-    return context.start_job(JobKind.CREATE, volume.id, name, total_bytes=total_bytes)
-
-
-def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
-    """Returns the heads, or raises an error if one cannot be a standby head."""
-    for name in heads:
-        if Role.HEAD not in context.records.node(name).roles:
-            raise ConflictError(f"node {name} does not have the head role", hint=HEAD_ROLE_HINT)
-    if len(set(heads)) != len(heads):
-        raise InvalidError(
-            f"a standby head is named twice: {', '.join(heads)}", hint="name each head once"
-        )
-    return heads
-
-
-def set_standby(context: PlanningContext, request: SetStandby) -> None:
-    volume = context.records.volume(request.volume)
-    heads = standby_heads(context, request.heads)
-    if uses_parity(volume):
-        check_raid456(context, *heads)
-    check_key(context, volume, *heads)
-    check_alignment(context, volume, heads)
-    for head in heads:
-        if context.node_status[head].online:
-            check_service_head(context, head, volume)
-    context.records.put(msgspec.structs.replace(volume, standby=heads))
-    names = ", ".join(heads) or "none"
-    message = f"volume {volume.name}: standby heads: {names}"
-    context.event(Severity.INFO, "standby-set", volume.id, message)
+    # The default transport must work, whereas the default cache mode falls back to write-through.
+    check_volume(context, volume, {*settings, "transport"})
+    return volume
 
 
 def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
@@ -188,11 +141,7 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
             f" `vastskyctl volume attach {volume.name} HEAD`, with --force if legs are lost with"
             " it",
         )
-    if attachment is not None:
-        raise BusyError(
-            f"volume {volume.name} is attached on {attachment.head}",
-            hint=f"{how_to_detach(volume)} first: `vastskyctl volume detach {volume.name}`",
-        )
+    check_detached(volume)
     check_no_clones(context, volume)
     delete_detached(context, volume)
     job = context.start_job(JobKind.DELETE, volume.id, volume.name)
@@ -205,11 +154,7 @@ def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
     it, the volume moves to the requested one."""
     volume = with_first_use(context.records.volume(request.volume))
     head = context.records.node(request.head)
-    if volume.state is not VolumeState.AVAILABLE:
-        raise ConflictError(
-            f"volume {volume.name} is still being created",
-            hint="wait for its job, which `vastskyctl job list --running` shows",
-        )
+    check_created(volume)
     if request.also and not volume.shared:
         raise not_shared(volume)
     if live_uses(volume) and (on := volume.user_attachment()) is not None:

@@ -34,6 +34,7 @@ from vastskyd.model.api.views import (
 from vastskyd.model.cluster.labels import check_labels, has_labels
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import AttachmentState, Leg, Segment, Volume, VolumeState
+from vastskyd.model.cluster.volume_settings import SHOWN, values_of
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
@@ -221,32 +222,20 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
     restoring = "it is being restored from a backup" if volume.restoring else ""
     parity_legs = LAYOUTS[volume.layout].parity_legs
     view = VolumeView(
-        id=volume.id,
-        name=volume.name,
+        **values_of(volume, SHOWN),
         size_bytes=volume.usable_bytes,
-        copies=volume.copies,
-        layout=volume.layout,
         state=VolumeState.CREATING if volume.restoring else volume.state,
         health=health.value,
         head="" if attachment is None else attachment.head,
-        standby=volume.standby,
         attachment=None if attachment is None else attachment.state,
         device="" if nowhere else volume_device(volume.name),
         message="; ".join(filter(None, (why, change_note(context, volume), restoring))),
         segments=() if brief else _segment_views(context, volume.segments, statuses),
-        scrubbed=volume.scrubbed,
         sector_bytes=sector_bytes(context, volume),
-        created_s=volume.created_s,
-        transport=volume.transport,
-        cache=volume.cache,
         cache_note=cache_note(context, volume, statuses),
-        shared=volume.shared,
         users=user_views(context, volume),
         initiators=() if volume.serving is None else volume.serving.initiators,
         thin=is_thin(volume),
-        labels=volume.labels,
-        for_guest=volume.for_guest,
-        key_id=volume.key_id,
         snapshots=() if brief else _snapshot_views(volume),
         space_bytes=0 if pool is None else pool.size_bytes,
         space_used_bytes=0 if pool is None else pool.used_bytes,
@@ -256,10 +245,6 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         service=service_view(context, volume),
         data_legs=volume.copies - parity_legs if parity_legs else 0,
         parity_legs=parity_legs,
-        auto_legs=volume.auto_legs,
-        disk_class=volume.disk_class,
-        outside_class=volume.outside_class,
-        local_copy=volume.local_copy,
         local_copy_note=local_copy_note(context, volume),
         journals=() if brief else _segment_views(context, volume.journals, statuses),
         raw_bytes=_raw_bytes(context, volume),

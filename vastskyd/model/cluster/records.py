@@ -6,7 +6,7 @@ wall clock; no decision compares them across hosts.
 
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar, Final
+from typing import ClassVar, Final, NamedTuple
 
 import msgspec
 
@@ -408,41 +408,80 @@ class Attachment(SparseRecord):
     """The head's boot id when it began to attach, repair or detach the volume, or empty."""
 
 
+class VolumeField(NamedTuple):
+    """Says where a field of `Volume` is copied unchanged (model/cluster/volume_settings.py).
+
+    Disks and backups also record a volume's identity and geometry, in members of their own.
+    """
+
+    level: int
+    """The protocol level that added the field."""
+    stored: bool = False
+    """It is among the settings on the volume's disks, so it survives the loss of the database."""
+    inherited: bool = False
+    """A clone starts with its source's value."""
+    backed_up: bool = False
+    """`BackedUpVolume` has it, and a restored volume starts with that value."""
+    shown: bool = False
+    """`VolumeView` has it."""
+
+
+VOLUME_FIELDS: Final = {
+    "id": VolumeField(level=0, shown=True),
+    "name": VolumeField(level=0, shown=True),
+    "size_bytes": VolumeField(level=0),
+    "copies": VolumeField(level=0, shown=True),
+    "layout": VolumeField(level=0, shown=True),
+    "state": VolumeField(level=0),
+    "segments": VolumeField(level=0),
+    "epoch": VolumeField(level=0),
+    "attachment": VolumeField(level=0),
+    "standby": VolumeField(level=0, stored=True, shown=True),
+    "created_s": VolumeField(level=0, shown=True),
+    "scrub": VolumeField(level=0),
+    "scrubbed": VolumeField(level=0, shown=True),
+    "scrub_order": VolumeField(level=0),
+    "scrub_failed_s": VolumeField(level=0),
+    "unclean": VolumeField(level=0),
+    "sector_bytes": VolumeField(level=1),
+    "transport": VolumeField(level=1, inherited=True, shown=True),
+    "serving": VolumeField(level=1, stored=True),
+    "growing": VolumeField(level=1),
+    "growing_to_bytes": VolumeField(level=1),
+    "pool": VolumeField(level=1),
+    "schedule": VolumeField(level=1, stored=True),
+    "unclean_heads": VolumeField(level=2),
+    "backups": VolumeField(level=2),
+    "backup_source": VolumeField(level=2),
+    "restoring": VolumeField(level=2),
+    "key_id": VolumeField(level=2, inherited=True, backed_up=True, shown=True),
+    "unformatted": VolumeField(level=2),
+    "store": VolumeField(level=2, stored=True),
+    "labels": VolumeField(level=2, stored=True, shown=True),
+    "for_guest": VolumeField(level=2, stored=True, inherited=True, backed_up=True, shown=True),
+    "queued_bytes": VolumeField(level=2),
+    "journals": VolumeField(level=2),
+    "last_journal": VolumeField(level=2),
+    "auto_legs": VolumeField(level=2, stored=True, inherited=True, shown=True),
+    "disk_class": VolumeField(level=2, stored=True, inherited=True, shown=True),
+    "outside_class": VolumeField(level=2, shown=True),
+    "local_copy": VolumeField(level=2, stored=True, inherited=True, shown=True),
+    "home": VolumeField(level=2, stored=True),
+    "cache": VolumeField(level=2, stored=True, inherited=True, shown=True),
+    "cached": VolumeField(level=2, stored=True),
+    "shared": VolumeField(level=2, stored=True, inherited=True, shown=True),
+    "uses": VolumeField(level=2, stored=True),
+    "last_use": VolumeField(level=2, stored=True),
+    "move_to": VolumeField(level=2),
+    "moved_from": VolumeField(level=2),
+}
+
+
 class Volume(SparseRecord):
-    """The manager's record of a volume."""
+    """The manager's record of a volume. Each field has a row in `VOLUME_FIELDS`."""
 
     ADDED: ClassVar[Mapping[str, int]] = {
-        "sector_bytes": 1,
-        "transport": 1,
-        "serving": 1,
-        "growing": 1,
-        "growing_to_bytes": 1,
-        "pool": 1,
-        "schedule": 1,
-        "unclean_heads": 2,
-        "backups": 2,
-        "backup_source": 2,
-        "restoring": 2,
-        "key_id": 2,
-        "unformatted": 2,
-        "store": 2,
-        "labels": 2,
-        "for_guest": 2,
-        "queued_bytes": 2,
-        "journals": 2,
-        "last_journal": 2,
-        "auto_legs": 2,
-        "disk_class": 2,
-        "outside_class": 2,
-        "local_copy": 2,
-        "home": 2,
-        "cache": 2,
-        "cached": 2,
-        "shared": 2,
-        "uses": 2,
-        "last_use": 2,
-        "move_to": 2,
-        "moved_from": 2,
+        name: field.level for name, field in VOLUME_FIELDS.items() if field.level
     }
 
     id: VolumeId

@@ -1,37 +1,40 @@
-"""Defines the settings of a volume that its disks store for a rebuild of the manager's database."""
+"""Selects the fields of a volume that its disks, clones, backups and view receive."""
 
-from typing import Final
+from collections.abc import Iterable, Mapping
+from operator import attrgetter
+from typing import Any, ClassVar, Final
 
 import msgspec
 
-from vastskyd.model.cluster.pools import SnapshotSchedule
-from vastskyd.model.cluster.records import CacheMode, Volume
-from vastskyd.model.cluster.serving import Serving
-from vastskyd.model.cluster.stores import StoreSettings
-from vastskyd.model.cluster.uses import Use, UseState
-from vastskyd.model.ids import NodeId
-from vastskyd.model.record import SparseRecord
+from vastskyd.model.cluster.records import VOLUME_FIELDS, Volume
+from vastskyd.model.cluster.uses import UseState
+from vastskyd.model.record import Record, SparseRecord
+
+STORED: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.stored)
+INHERITED: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.inherited)
+BACKED_UP: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.backed_up)
+SHOWN: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.shown)
+
+_STORED_SINCE_LEVEL: Final = 2
+_StoredFields: Any = msgspec.defstruct(
+    "_StoredFields",
+    [(f.name, f.type, f.default) for f in msgspec.structs.fields(Volume) if f.name in STORED],
+    bases=(SparseRecord,),
+)
 
 
-class VolumeSettings(SparseRecord):
-    """A copy of these members of `Volume`. The revision of segment 0 orders the copies; unlike a
-    new counter, it is preserved by managers of older releases."""
+class VolumeSettings(_StoredFields):  # type: ignore[misc]
+    """A copy of the stored fields of `Volume`, from which the manager's database can be rebuilt.
 
-    standby: tuple[NodeId, ...] = ()
-    serving: Serving | None = None
-    schedule: SnapshotSchedule | None = None
-    store: StoreSettings | None = None
-    labels: tuple[str, ...] = ()
-    for_guest: bool = False
-    auto_legs: bool = False
-    disk_class: str = ""
-    local_copy: bool = False
-    home: NodeId | None = None
-    cache: CacheMode = CacheMode.WRITE_THROUGH
-    cached: bool = False
-    shared: bool = False
-    uses: tuple[Use, ...] = ()
-    last_use: int = 0
+    The revision of segment 0 orders the copies; unlike a new counter, it is preserved by managers
+    of older releases.
+    """
+
+    ADDED: ClassVar[Mapping[str, int]] = {
+        name: field.level
+        for name, field in VOLUME_FIELDS.items()
+        if field.stored and field.level > _STORED_SINCE_LEVEL
+    }
 
     @property
     def grants_access(self) -> bool:
@@ -39,44 +42,27 @@ class VolumeSettings(SparseRecord):
         return self.serving is not None or self.store is not None
 
 
-_NONE: Final = VolumeSettings()
+_stored_values: Final = attrgetter(*STORED)
+_DEFAULTS: Final = VolumeSettings()
+_DEFAULT_VALUES: Final = _stored_values(_DEFAULTS)
+
+
+def values_of(record: Record, names: Iterable[str]) -> dict[str, Any]:
+    return {name: getattr(record, name) for name in names}
 
 
 def settings_of(volume: Volume) -> VolumeSettings:
-    schedule = volume.schedule
-    has_cache = volume.cached or volume.cache is not _NONE.cache
-    if volume.last_use or volume.shared:
-        return _with_uses(volume)
-    has_placement = volume.auto_legs or volume.disk_class or volume.local_copy
-    is_plain = not (volume.standby or volume.serving or schedule or has_placement or has_cache)
-    if is_plain and not (volume.labels or volume.for_guest):
-        return _NONE
-    return VolumeSettings(
-        standby=volume.standby,
-        serving=volume.serving,
-        schedule=schedule and msgspec.structs.replace(schedule, failure=""),
-        store=volume.store,
-        labels=volume.labels,
-        for_guest=volume.for_guest,
-        auto_legs=volume.auto_legs,
-        disk_class=volume.disk_class,
-        local_copy=volume.local_copy,
-        home=volume.home,
-        cache=volume.cache,
-        cached=volume.cached,
-    )
-
-
-def _with_uses(volume: Volume) -> VolumeSettings:
-    """Uses that have access are recorded as attached, so their progress changes no disk."""
-    uses = tuple(
+    """Returns the settings for the volume's disks. The failure of a schedule and the progress of a
+    use are left out, so that they cause no writes."""
+    if _stored_values(volume) == _DEFAULT_VALUES:
+        return _DEFAULTS
+    values = values_of(volume, STORED)
+    values["schedule"] = volume.schedule and msgspec.structs.replace(volume.schedule, failure="")
+    values["uses"] = tuple(
         msgspec.structs.replace(use, state=UseState.ATTACHED) if use.has_access else use
         for use in volume.uses
     )
-    others = settings_of(msgspec.structs.replace(volume, shared=False, last_use=0))
-    return msgspec.structs.replace(
-        others, shared=volume.shared, uses=uses, last_use=volume.last_use
-    )
+    return VolumeSettings(**values)
 
 
 def with_settings_revision(old: Volume, new: Volume) -> Volume:

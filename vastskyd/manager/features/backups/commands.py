@@ -27,6 +27,7 @@ from vastskyd.manager.features.backups.times import DAY_S, find_zone, first_time
 from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_ids import new_volume_id
+from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.backup_access import check_access
 from vastskyd.model.cluster.backups import (
@@ -332,8 +333,8 @@ def restore_backup(context: PlanningContext, request: requests.RestoreBackup) ->
     tasks = context.records.backup_tasks.values()
     reserved = (t.work.volume for t in tasks if t.work.operation is Operation.FIND)
     if context.records.volume_named(name) or any(v and v.name == name for v in reserved):
-        raise ExistsError(
-            f"there is a volume {name} already",
+        raise name_taken(
+            name,
             hint="a restore creates a new volume: choose another name, and rename it afterwards",
         )
     if not 0 <= request.copies <= COPIES_MAX:

@@ -17,10 +17,11 @@ from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.encryption import older_nodes
 from vastskyd.manager.state.geometry import count_domains, substitutes
 from vastskyd.manager.state.guest_disks import rounded_size
-from vastskyd.manager.state.new_segments import new_segments, place_widest
+from vastskyd.manager.state.new_segments import place_widest
 from vastskyd.manager.state.placement import PlacementPolicy
 from vastskyd.manager.state.pools import older_hosts
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
+from vastskyd.manager.state.volumes import add_volume, check_name_free, new_volume
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, LAYOUTS
@@ -32,9 +33,9 @@ from vastskyd.model.cluster.records import (
     Layout,
     Severity,
     Volume,
-    VolumeState,
 )
-from vastskyd.model.errors import ConflictError, ExistsError, FailedError, NoSpaceError
+from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
+from vastskyd.model.errors import ConflictError, FailedError, NoSpaceError
 from vastskyd.model.state.backup_state import FoundBackup
 from vastskyd.model.units import SECTOR_BYTES
 
@@ -48,8 +49,7 @@ def create_restored_volume(
     if original is None or task.work.volume is None:
         raise FailedError("the head has not reported the volume of the backup")
     name = task.work.volume.name
-    if context.records.volume_named(name) is not None:
-        raise ExistsError(f"there is a volume {name} already", hint="choose another name")
+    check_name_free(context, name)
     older = [node for node in older_nodes(context) if context.node_status[node].report]
     if original.key_id and older:
         raise ConflictError(
@@ -72,25 +72,18 @@ def create_restored_volume(
             hint = "enrol disks or delete volumes; or restore it as a mirror: --copies"
         raise NoSpaceError(error.message, hint=hint) from error
     sector_bytes = common_sector_bytes(context, placed)
-    volume = Volume(
+    volume = new_volume(
+        context,
+        values_of(original, BACKED_UP),
         id=task.volume,
         name=name,
         size_bytes=rounded_size(original.size_bytes, sector_bytes, for_guest=original.for_guest),
-        copies=len(placed[0].extents),
+        copies=copies,
         layout=layout,
-        state=VolumeState.CREATING,
-        segments=(),
-        created_s=context.wall_s,
-        sector_bytes=sector_bytes,
-        transport=context.records.the_cluster().transport,
         pool=pool,
-        for_guest=original.for_guest,
-        cache=context.records.the_cluster().cache,
         restoring=True,
-        key_id=original.key_id,
     )
-    volume, segments = new_segments(context, volume, placed, metadata_bytes)
-    context.records.put(msgspec.structs.replace(volume, segments=segments))
+    add_volume(context, volume, placed, metadata_bytes)
     work = msgspec.structs.replace(
         task.work,
         operation=Operation.RESTORE,

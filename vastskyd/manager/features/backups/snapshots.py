@@ -24,10 +24,12 @@ from vastskyd.manager.state.new_segments import extent_bytes
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.sector_sizes import sector_bytes
+from vastskyd.manager.state.volumes import WAIT_HINT, check_created
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, StepKind
-from vastskyd.model.cluster.records import Severity, Volume, VolumeState
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
@@ -66,8 +68,7 @@ def start_backup(
             copies=volume.copies,
             layout=volume.layout.value,
             thin=is_thin(volume),
-            for_guest=volume.for_guest,
-            key_id=volume.key_id,
+            **values_of(volume, BACKED_UP),
         ),
         device=pool.last,
         label=datetime.fromtimestamp(context.wall_s, UTC).strftime("%Y%m%d-%H%M%S"),
@@ -94,9 +95,7 @@ def older_head(context: PlanningContext, head: NodeId) -> ConflictError | None:
 def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
     check_copied(context, volume, "be backed up")
     check_formatted(volume, "be backed up")
-    wait = "wait for its job, which `vastskyctl job list --running` shows"
-    if volume.state is not VolumeState.AVAILABLE:
-        raise ConflictError(f"volume {volume.name} is still being created", hint=wait)
+    check_created(volume)
     if volume.pool is not None:
         if len(volume.pool.steps) >= 2 * SNAPSHOTS_MAX:
             raise ConflictError(
@@ -105,7 +104,7 @@ def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
             )
         return volume, volume.pool
     if volume.growing:
-        raise ConflictError(f"volume {volume.name} is growing", hint=wait)
+        raise ConflictError(f"volume {volume.name} is growing", hint=WAIT_HINT)
     check_pools(context, "the snapshot for a backup")
     return with_pool(context, volume)
 

@@ -26,6 +26,7 @@ from vastskyd.manager.features.objects.state import (
     put_settings,
 )
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.cluster import store_checks
 from vastskyd.model.cluster.jobs import Job
@@ -241,7 +242,7 @@ def _adopted(context: PlanningContext, text: str, name: str) -> Volume:
     if not volume.epoch:
         raise ConflictError(f"volume {volume.name} is empty: it has never been attached")
     if name != volume.name and context.records.volume_named(name) is not None:
-        raise ExistsError(f"there is a volume {name} already", hint="choose another store name")
+        raise name_taken(name, hint="choose another store name")
     return msgspec.structs.replace(volume, name=name)
 
 

@@ -19,6 +19,7 @@ from vastskyd.manager.features.shares.rules import start_share_job
 from vastskyd.manager.features.shares.state import find_share, is_share
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import NfsAccess
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -86,8 +87,8 @@ def _exists(volume: Volume) -> ExistsError:
             f"there is a share {volume.name} already",
             hint=f"`vastskyctl share show {volume.name}` shows it, and `share set` changes it",
         )
-    return ExistsError(
-        f"there is a volume {volume.name} already",
+    return name_taken(
+        volume.name,
         hint="choose another name; `vastskyctl share adopt --help` shows how to share that volume",
     )
 

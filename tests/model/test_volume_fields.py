@@ -1,0 +1,57 @@
+"""Tests that the table of a volume's fields is complete, and that its columns take effect."""
+
+from typing import Any
+
+import msgspec
+import pytest
+
+from vastskyd.backups.job import _described, _info
+from vastskyd.model.cluster.backups import BackedUpVolume
+from vastskyd.model.cluster.pools import SnapshotSchedule
+from vastskyd.model.cluster.records import VOLUME_FIELDS, Layout, Volume, VolumeState
+from vastskyd.model.cluster.uses import Use, UseState
+from vastskyd.model.cluster.volume_settings import (
+    BACKED_UP,
+    STORED,
+    settings_of,
+)
+from vastskyd.model.ids import NodeId, VolumeId
+
+PLAIN = Volume(
+    id=VolumeId("1" * 24),
+    name="data",
+    size_bytes=1 << 30,
+    copies=2,
+    layout=Layout.RAID1,
+    state=VolumeState.AVAILABLE,
+    segments=(),
+)
+
+
+def other_value(name: str) -> Any:
+    """Returns a value that differs from the field's default."""
+    if isinstance(default := getattr(PLAIN, name), int):
+        return not default
+    records = {
+        "schedule": SnapshotSchedule(every_s=60.0, keep=1),
+        "uses": (Use(node=NodeId("h1"), number=1, state=UseState.ATTACHED),),
+    }
+    return records.get(name, "0123456789abcdef")
+
+
+def test_every_field_has_a_row() -> None:
+    assert tuple(VOLUME_FIELDS) == Volume.__struct_fields__, "see VOLUME_FIELDS in CONTRIBUTING.md"
+
+
+@pytest.mark.parametrize("name", STORED)
+def test_a_setting_is_stored_when_all_others_have_their_defaults(name: str) -> None:
+    values = {name: other_value(name)}
+    stored = settings_of(msgspec.structs.replace(PLAIN, **values))
+    assert msgspec.msgpack.encode(stored) == msgspec.msgpack.encode(values)
+
+
+@pytest.mark.parametrize("name", BACKED_UP)
+def test_a_setting_survives_the_manifest_of_a_backup(name: str) -> None:
+    values = {name: other_value(name)}
+    volume = BackedUpVolume(id=PLAIN.id, name=PLAIN.name, size_bytes=PLAIN.size_bytes, **values)
+    assert _described(_info(volume)) == volume

@@ -1,0 +1,187 @@
+"""Changes and checks the settings of volumes. Changes that move data are jobs instead."""
+
+from collections.abc import Callable, Collection, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from vastskyd.manager.commands.caches import check_cache
+from vastskyd.manager.commands.copies import check_layout, check_raid456
+from vastskyd.manager.commands.growth import check_head_release
+from vastskyd.manager.commands.guest_disks import check_managers
+from vastskyd.manager.commands.keys import check_key
+from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
+from vastskyd.manager.commands.placement import check_local_copy, check_volume_class
+from vastskyd.manager.commands.service_checks import check_service_head
+from vastskyd.manager.commands.transports import check_volume_transport
+from vastskyd.manager.commands.uses import check_shared
+from vastskyd.manager.state.alignment import check_alignment
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.sector_sizes import differing_disks, sector_bytes
+from vastskyd.manager.state.volumes import (
+    check_detached,
+    check_name_free,
+)
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.labels import changed_labels
+from vastskyd.model.cluster.layouts import uses_parity
+from vastskyd.model.cluster.records import Role, Severity, Volume
+from vastskyd.model.cluster.serving import mount_point
+from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.ids import NodeId, volume_name
+from vastskyd.model.record import Record
+from vastskyd.model.units import SECTOR_BYTES
+
+
+def check_volume(context: PlanningContext, volume: Volume, changed: Collection[str]) -> None:
+    """Raises a VastskyError unless the volume can have the values of its `changed` fields.
+
+    Other fields are not checked, so that a setting which cannot take effect blocks no unrelated
+    request. Turning a setting off needs no check.
+    """
+    for name, check in _CHECKS:
+        if name in changed and getattr(volume, name):
+            check(context, volume)
+
+
+def _change(context: PlanningContext, volume: Volume, **values: Any) -> None:
+    changed = msgspec.structs.replace(volume, **values)
+    check_volume(context, changed, values)
+    context.records.put(changed)
+
+
+def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> None:
+    """Renames the volume. Its head then renames the device."""
+    volume, name = context.records.volume(request.volume), volume_name(request.name)
+    if name == volume.name:
+        return
+    check_name_free(context, name)
+    if volume.serving is not None and volume.serving.units:
+        raise ConflictError(
+            f"{', '.join(volume.serving.units)} expects volume {volume.name} at"
+            f" {mount_point(volume.name)}",
+            hint=f"remove its units: `vastskyctl volume serve {volume.name} --mount --no-units`",
+        )
+    check_head_release(context, volume, "rename it")
+    _change(context, volume, name=name)
+    message = f"volume {volume.name} is now named {name}"
+    context.event(Severity.INFO, "volume-renamed", volume.id, message)
+
+
+def set_standby(context: PlanningContext, request: requests.SetStandby) -> None:
+    volume = context.records.volume(request.volume)
+    _change(context, volume, standby=request.heads)
+    message = f"volume {volume.name}: standby heads: {', '.join(request.heads) or 'none'}"
+    context.event(Severity.INFO, "standby-set", volume.id, message)
+
+
+def set_labels(context: PlanningContext, request: requests.SetLabels) -> None:
+    volume = context.records.volume(request.volume)
+    labels = changed_labels(volume.labels, request.add, request.remove)
+    if labels != volume.labels:
+        _change(context, volume, labels=labels)
+        message = f"volume {volume.name}: labels: {' '.join(labels) or 'none'}"
+        context.event(Severity.INFO, "labels-set", volume.id, message)
+
+
+def set_for_guest(context: PlanningContext, request: requests.SetForGuest) -> None:
+    volume = context.records.volume(request.volume)
+    if volume.for_guest != request.for_guest:
+        check_detached(volume)
+        _change(context, volume, for_guest=request.for_guest)
+        what = "now a guest disk" if request.for_guest else "no longer a guest disk"
+        context.event(Severity.INFO, "for-guest-set", volume.id, f"volume {volume.name} is {what}")
+
+
+def set_shared(context: PlanningContext, request: requests.SetShared) -> None:
+    volume = context.records.volume(request.volume)
+    if volume.shared != request.shared:
+        check_detached(volume)
+        _change(context, volume, shared=request.shared)
+        message = f"volume {volume.name} is {'shared' if request.shared else 'no longer shared'}"
+        context.event(Severity.INFO, "shared-set", volume.id, message)
+
+
+def set_local_copy(context: PlanningContext, request: requests.SetLocalCopy) -> None:
+    volume = context.records.volume(request.volume)
+    if volume.local_copy != request.local_copy:
+        _change(context, volume, local_copy=request.local_copy, home=None)
+        what = "keeps a copy" if request.local_copy else "no longer keeps a copy"
+        message = f"volume {volume.name} {what} on its head"
+        context.event(Severity.INFO, "local-copy-set", volume.id, message)
+
+
+def set_volume_cache(context: PlanningContext, request: requests.SetVolumeCache) -> None:
+    """Sets the volume's cache mode. Its head then reconnects the legs."""
+    volume = context.records.volume(request.volume)
+    if volume.cache is not request.cache:
+        _change(context, volume, cache=request.cache)
+        message = f"volume {volume.name}: its cache mode is {request.cache} from now on"
+        context.event(Severity.INFO, "cache-set", volume.id, message)
+
+
+def set_volume_transport(context: PlanningContext, request: requests.SetVolumeTransport) -> None:
+    """Sets the volume's transport. A rule then switches its legs, one at a time."""
+    volume = context.records.volume(request.volume)
+    if volume.transport is not request.transport:
+        _change(context, volume, transport=request.transport)
+        message = f"volume {volume.name}: its legs use {request.transport} from now on"
+        context.event(Severity.INFO, "transport-set", volume.id, message)
+
+
+def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
+    """Returns the heads, or raises an error if one cannot be a standby head."""
+    for name in heads:
+        if Role.HEAD not in context.records.node(name).roles:
+            raise ConflictError(f"node {name} does not have the head role", hint=HEAD_ROLE_HINT)
+    if len(set(heads)) != len(heads):
+        raise InvalidError(
+            f"a standby head is named twice: {', '.join(heads)}", hint="name each head once"
+        )
+    return heads
+
+
+def _check_standby(context: PlanningContext, volume: Volume) -> None:
+    heads = standby_heads(context, volume.standby)
+    if uses_parity(volume):
+        check_raid456(context, *heads)
+    check_key(context, volume, *heads)
+    check_alignment(context, volume, heads)
+    for head in heads:
+        if context.node_status[head].online:
+            check_service_head(context, head, volume)
+
+
+def check_guest_sectors(context: PlanningContext, volume: Volume) -> None:
+    """Raises ConflictError unless the volume has 512-byte sectors on every head."""
+    if sector_bytes(context, volume) != SECTOR_BYTES or differing_disks(context, volume):
+        raise ConflictError(
+            f"volume {volume.name} is stored on disks with large sectors, and a guest disk needs"
+            f" sectors of {SECTOR_BYTES} bytes",
+            hint="create a volume with --for-guest, and copy the data to it",
+        )
+
+
+_CHECKS: Final[tuple[tuple[str, Callable[[PlanningContext, Volume], None]], ...]] = (
+    ("transport", check_volume_transport),
+    ("layout", lambda context, volume: check_layout(context, volume.layout)),
+    ("standby", _check_standby),
+    ("disk_class", check_volume_class),
+    ("local_copy", check_local_copy),
+    ("shared", check_shared),
+    ("cache", check_cache),
+    ("for_guest", check_guest_sectors),
+    ("for_guest", check_managers),
+    ("labels", check_managers),
+)
+
+SETTERS: Final[Mapping[type[Record], Callable[[PlanningContext, Any], None]]] = {
+    requests.SetShared: set_shared,
+    requests.SetStandby: set_standby,
+    requests.RenameVolume: rename_volume,
+    requests.SetLabels: set_labels,
+    requests.SetForGuest: set_for_guest,
+    requests.SetVolumeCache: set_volume_cache,
+    requests.SetVolumeTransport: set_volume_transport,
+    requests.SetLocalCopy: set_local_copy,
+}

@@ -1,0 +1,60 @@
+"""Creates the records of new volumes, and refuses requests that a volume's state rules out."""
+
+from typing import Any
+
+import msgspec
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.new_segments import Placed, new_segments
+from vastskyd.manager.state.sector_sizes import common_sector_bytes
+from vastskyd.manager.state.services import how_to_detach
+from vastskyd.model.cluster.records import Volume, VolumeState
+from vastskyd.model.errors import BusyError, ConflictError, ExistsError
+
+WAIT_HINT = "wait for its job, which `vastskyctl job list --running` shows"
+
+
+def new_volume(context: PlanningContext, settings: dict[str, Any], **fields: Any) -> Volume:
+    """Returns a volume without segments. The `settings` of its request, source or backup override
+    the cluster's defaults, and `fields` override both."""
+    cluster = context.records.the_cluster()
+    defaults = {
+        "state": VolumeState.CREATING,
+        "transport": cluster.transport,
+        "cache": cluster.cache,
+    }
+    return Volume(segments=(), created_s=context.wall_s, **(defaults | settings | fields))
+
+
+def add_volume(
+    context: PlanningContext, volume: Volume, placed: Placed, metadata_bytes: int
+) -> None:
+    """Records a new volume and its extents. Their placement may have reduced the number of legs."""
+    volume = msgspec.structs.replace(
+        volume, copies=len(placed[0].extents), sector_bytes=common_sector_bytes(context, placed)
+    )
+    volume, segments = new_segments(context, volume, placed, metadata_bytes)
+    context.records.put(msgspec.structs.replace(volume, segments=segments))
+
+
+def name_taken(name: str, hint: str = "") -> ExistsError:
+    usual = f"choose another name; `vastskyctl volume show {name}` shows the existing volume"
+    return ExistsError(f"there is a volume {name} already", hint=hint or usual)
+
+
+def check_name_free(context: PlanningContext, name: str) -> None:
+    if context.records.volume_named(name) is not None:
+        raise name_taken(name)
+
+
+def check_created(volume: Volume) -> None:
+    if volume.state is not VolumeState.AVAILABLE:
+        raise ConflictError(f"volume {volume.name} is still being created", hint=WAIT_HINT)
+
+
+def check_detached(volume: Volume, hint_end: str = " first") -> None:
+    if (attachment := volume.user_attachment()) is not None:
+        raise BusyError(
+            f"volume {volume.name} is attached on {attachment.head}",
+            hint=f"{how_to_detach(volume)}{hint_end}: `vastskyctl volume detach {volume.name}`",
+        )
