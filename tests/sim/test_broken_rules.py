@@ -6,8 +6,9 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.volumes import simulate
-from vastskyd.manager.rules import reconcile
+from vastskyd.manager import service
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.extension import Extension, Phase
 from vastskyd.simulator.loop import UnseenError
 
 
@@ -24,7 +25,7 @@ def test_other_rules_continue_and_status_reports_the_broken_one(
                 failed.append(context.monotonic_s)
                 raise KeyError("of the rule's own")
 
-    monkeypatch.setattr(reconcile, "_RULES", (odd, *reconcile._RULES))
+    monkeypatch.setattr(service, "EXTENSIONS", (Extension(rules={Phase.HARDWARE: (odd,)}),))
 
     async def body(cluster: SimCluster) -> None:
         nonlocal broken

@@ -283,10 +283,7 @@ MUTANTS = (
         "quorum-grow-two-steps-a-report",
         "one report is worth more than one step into the set",
         _PLAN,
-        (
-            ("    fail_over,\n    follow_maintenance,"),
-            ("    fail_over,\n    follow_head,\n    follow_maintenance,"),
-        ),
+        ("    fail_over,\n", "    fail_over,\n        follow_head,\n"),
         f"{_TURNS}::test_one_report_advances_a_leg_by_one_state",
     ),
     mutant(

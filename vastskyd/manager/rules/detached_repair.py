@@ -12,7 +12,6 @@ from functools import cached_property
 
 import msgspec
 
-from vastskyd.manager.features.backups.state import has_readers, readers_of
 from vastskyd.manager.rules.attachment import (
     attach_on,
     begin_attachment,
@@ -22,6 +21,7 @@ from vastskyd.manager.rules.attachment import (
 from vastskyd.manager.rules.layout_changes import is_copied
 from vastskyd.manager.rules.migration import needs_migration, place_elsewhere
 from vastskyd.manager.rules.redundancy import admitted_rebuilds, is_gone
+from vastskyd.manager.state.clones import has_readers, readers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import (
     assembly_progress,

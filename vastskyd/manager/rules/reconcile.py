@@ -4,16 +4,11 @@ Every rule can run at any time and any number of times; one that has nothing to 
 The changes of a pass are committed together before any node is sent its new desired state.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator, Mapping
+from itertools import chain
 
 import msgspec
 
-from vastskyd.manager.features.backups.restores import finish_restores
-from vastskyd.manager.features.backups.schedule import start_due_backups
-from vastskyd.manager.features.backups.snapshots import delete_backup_snapshots
-from vastskyd.manager.features.backups.tasks import follow_backup_tasks
-from vastskyd.manager.features.objects.rules import follow_stores
-from vastskyd.manager.features.shares.rules import attach_new_service, follow_shares
 from vastskyd.manager.rules.attachment import fail_over
 from vastskyd.manager.rules.attachment_states import follow_attachments, refuse_detaches
 from vastskyd.manager.rules.balance import balance, follow_classes
@@ -41,12 +36,15 @@ from vastskyd.manager.rules.transport_changes import change_transports
 from vastskyd.manager.rules.uses import follow_shared_attach_jobs, follow_uses
 from vastskyd.manager.rules.widening import widen_volumes
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
+from vastskyd.manager.state.extension import Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
 from vastskyd.manager.state.new_segments import extent_bytes
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import ExtentState, FailureDomain, Severity, Volume, VolumeState
 from vastskyd.model.units import format_size
+
+_Rule = Callable[[PlanningContext], None]
 
 _ROUNDS_MAX = 50
 # How often conditions with a timer are checked.
@@ -64,23 +62,29 @@ class BrokenRuleError(Exception):
 def reconcile(context: PlanningContext, skipped: Collection[str] = ()) -> None:
     """Applies the rules, except those in `skipped`, until none changes anything more. Raises
     BrokenRuleError if a rule fails; the caller then starts again without it."""
-    rules = [rule for rule in _RULES if rule.__name__ not in skipped]
-    if awaited_hosts(context):
-        rules = [rule for rule in rules if rule not in _RULES_AFTER_FIRST_REPORTS]
+    once, *repeated = _phases(context, skipped)
     # Only once, because a report may move a leg by a single state. The next change follows when the
     # head reports that it has received this one.
-    for rule in _RULES_FOR_REPORTS:
-        if rule.__name__ not in skipped:
-            _apply(rule, context)
+    for rule in once:
+        _apply(rule, context)
     for _ in range(_ROUNDS_MAX):
         before = (context.records.puts(), context.records.deletes())
-        for rule in rules:
+        for rule in chain(*repeated):
             _apply(rule, context)
         if (context.records.puts(), context.records.deletes()) == before:
             return
 
 
-def _apply(rule: Callable[[PlanningContext], None], context: PlanningContext) -> None:
+def _phases(context: PlanningContext, skipped: Collection[str]) -> Iterator[list[_Rule]]:
+    """Yields the rules of each phase that may run now."""
+    tables = (_RULES, *(each.rules for each in context.extensions))
+    deferred = _AFTER_FIRST_REPORTS if awaited_hosts(context) else ()
+    for phase in Phase:
+        rules = (rule for each in tables for rule in each.get(phase, ()) if phase not in deferred)
+        yield [rule for rule in rules if rule not in deferred and rule.__name__ not in skipped]
+
+
+def _apply(rule: _Rule, context: PlanningContext) -> None:
     try:
         rule(context)
     except Exception as error:
@@ -140,7 +144,8 @@ def finish_creations(context: PlanningContext) -> None:
                 context.end_job(job, f"volume {volume.name} created{_parity_note(context, volume)}")
             message = f"volume {volume.name} is created"
             context.event(Severity.INFO, "volume-created", volume.id, message)
-            attach_new_service(context, context.records.volumes[volume.id])
+            for extension in context.extensions:
+                extension.on_created(context, context.records.volumes[volume.id])
 
 
 def _parity_note(context: PlanningContext, volume: Volume) -> str:
@@ -154,57 +159,44 @@ def _parity_note(context: PlanningContext, volume: Volume) -> str:
 
 
 # These start work that can wait, and whose result depends on which hosts are available.
-_RULES_AFTER_FIRST_REPORTS: tuple[Callable[[PlanningContext], None], ...] = (
-    make_due_snapshots,
-    start_due_backups,
-    widen_volumes,
-    balance,
-    start_due_scrubs,
-)
-_RULES_FOR_REPORTS: tuple[Callable[[PlanningContext], None], ...] = (
-    follow_head,
-    follow_layout_changes,
-)
-_RULES: tuple[Callable[[PlanningContext], None], ...] = (
-    clear_returned_nodes,
-    follow_disks,
-    follow_moved_disks,
-    follow_candidates,
-    follow_extents,
-    finish_creations,
-    record_headers,
-    grow_volumes,
-    follow_clones,
-    follow_pools,
-    make_due_snapshots,
-    start_due_backups,
-    follow_backup_tasks,
-    delete_backup_snapshots,
-    finish_restores,
-    follow_caches,
-    restart_after_cache_loss,
-    fail_over,
-    follow_maintenance,
-    follow_attachments,
-    follow_uses,
-    begin_hand_overs,
-    follow_shared_attach_jobs,
-    refuse_detaches,
-    record_file_systems,
-    follow_shares,
-    follow_stores,
-    follow_marks,
-    replace_lost_legs,
-    migrate_legs,
-    change_layouts,
-    change_copies,
-    widen_volumes,
-    change_transports,
-    follow_classes,
-    balance,
-    repair_detached,
-    follow_retirements,
-    follow_scrubs,
-    start_due_scrubs,
-    finish_manager_changes,
-)
+_AFTER_FIRST_REPORTS = (Phase.SCHEDULES, widen_volumes, balance, start_due_scrubs)
+
+_RULES: Mapping[Phase, tuple[_Rule, ...]] = {
+    Phase.REPORTS: (follow_head, follow_layout_changes),
+    Phase.HARDWARE: (
+        clear_returned_nodes,
+        follow_disks,
+        follow_moved_disks,
+        follow_candidates,
+        follow_extents,
+    ),
+    Phase.VOLUMES: (finish_creations, record_headers, grow_volumes, follow_clones, follow_pools),
+    Phase.SCHEDULES: (make_due_snapshots,),
+    Phase.ATTACHMENTS: (
+        follow_caches,
+        restart_after_cache_loss,
+        fail_over,
+        follow_maintenance,
+        follow_attachments,
+        follow_uses,
+        begin_hand_overs,
+        follow_shared_attach_jobs,
+        refuse_detaches,
+    ),
+    Phase.SERVICES: (record_file_systems,),
+    Phase.LEGS: (
+        follow_marks,
+        replace_lost_legs,
+        migrate_legs,
+        change_layouts,
+        change_copies,
+        widen_volumes,
+        change_transports,
+        follow_classes,
+        balance,
+        repair_detached,
+        follow_retirements,
+    ),
+    Phase.SCRUBS: (follow_scrubs, start_due_scrubs),
+    Phase.JOBS: (finish_manager_changes,),
+}

@@ -2,8 +2,10 @@
 
 import msgspec
 
+from vastskyd.manager.rules.attachment import attach_on
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report
+from vastskyd.model.cluster.records import Volume
 
 
 def record_file_systems(context: PlanningContext) -> None:
@@ -18,3 +20,10 @@ def record_file_systems(context: PlanningContext) -> None:
             mount = msgspec.structs.replace(serving.mount, create=False, created=True)
             serving = msgspec.structs.replace(serving, mount=mount)
             context.records.put(msgspec.structs.replace(volume, serving=serving))
+
+
+def attach_new_service(context: PlanningContext, volume: Volume) -> None:
+    """Attaches a new volume on the first of its standby heads. That head may seem offline only
+    after a manager restart, so moving the volume is left to `fail_over`."""
+    if heads := [head for head in volume.standby if head in context.records.nodes]:
+        attach_on(context, volume, heads[0])

@@ -32,6 +32,7 @@ OBJECTS = Extension[PlanningContext](
     jobs=jobs.JOB_TYPES,
     rules={Phase.SERVICES: (rules.follow_stores,)},
     check_request=guards.check_stores,
+    on_created=rules.attach_new_part,
     volume_spec=state.with_gateway,
     dependents=state.dependent_gateways,
     problems=views.store_problems,

@@ -11,6 +11,7 @@ from vastskyd.manager.features.objects.state import (
     all_stores,
     head_of,
     part_name,
+    part_of,
     put_set,
     put_settings,
     store_of,
@@ -23,6 +24,7 @@ from vastskyd.manager.features.objects.status import (
     part_state,
     unrevoked_volumes,
 )
+from vastskyd.manager.rules.services import attach_new_service
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import assembly_progress, volume_status
 from vastskyd.manager.state.services import is_stopped, service_report
@@ -48,6 +50,11 @@ def start_revocation(context: PlanningContext, store: Store) -> Job:
     for job in context.running_jobs(JobKind.REVOKE, subject=store.id):
         return job
     return context.start_job(JobKind.REVOKE, store.id, store.name)
+
+
+def attach_new_part(context: PlanningContext, volume: Volume) -> None:
+    if part_of(volume):
+        attach_new_service(context, volume)
 
 
 def follow_stores(context: PlanningContext) -> None:

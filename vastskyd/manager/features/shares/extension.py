@@ -20,6 +20,7 @@ SHARES = Extension[PlanningContext](
     jobs=rules.JOB_TYPES,
     rules={Phase.SERVICES: (rules.follow_shares,)},
     check_request=commands.check_rename,
+    on_created=rules.attach_new_share,
     recover_volume=recovery.recover_share,
     finish_recovery=recovery.stopped_shares,
 )

@@ -1,31 +1,16 @@
 """Drives the jobs that start, change and delete shares."""
 
-from vastskyd.manager.derived.job_progress import (
-    create_progress,
-    of_volume,
-    waiting_for_head,
-)
-from vastskyd.manager.features.objects.state import part_of
+from vastskyd.manager.derived.job_progress import create_progress, of_volume, waiting_for_head
 from vastskyd.manager.features.shares.state import is_share
-from vastskyd.manager.rules.attachment import attach_on
-from vastskyd.manager.rules.deletion import (
-    check_detached,
-    check_no_clones,
-    delete_detached,
-)
+from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
+from vastskyd.manager.rules.services import attach_new_service
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.job_types import JobType, Progress
 from vastskyd.manager.state.services import is_stopped, service_report, service_state
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import (
-    Volume,
-)
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.errors import (
-    ConflictError,
-    DeviceError,
-    UnreachableError,
-)
+from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError
 
 
 def start_share_job(context: PlanningContext, volume: Volume, total_bytes: int = 0) -> Job:
@@ -40,12 +25,9 @@ def start_share_job(context: PlanningContext, volume: Volume, total_bytes: int =
     return context.records.jobs[job.id]
 
 
-def attach_new_service(context: PlanningContext, volume: Volume) -> None:
-    """Attaches a volume that has just become available for a share or an object store. Its head
-    may seem offline only after a manager restart, so moving it is left to `fail_over`."""
-    heads = [head for head in volume.standby if head in context.records.nodes]
-    if (is_share(volume) or part_of(volume)) and heads:
-        attach_on(context, volume, heads[0])
+def attach_new_share(context: PlanningContext, volume: Volume) -> None:
+    if is_share(volume):
+        attach_new_service(context, volume)
 
 
 def follow_shares(context: PlanningContext) -> None:
