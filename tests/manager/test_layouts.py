@@ -28,6 +28,7 @@ from vastskyd.model.api.requests import AttachVolume, CreateVolume, ScrubVolume
 from vastskyd.model.cluster.records import AttachmentState, Layout
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import missing_from
 from vastskyd.model.state.reported_state import HeadReportedState, StorageReportedState
 from vastskyd.model.units import MIB
 
@@ -39,7 +40,7 @@ def upgraded(node_status: NodeStatuses, *older: str) -> NodeStatuses:
     for node, status in list(node_status.items()):
         if node not in older and status.report is not None:
             report = replace(status.report, layouts=tuple(Layout))
-            node_status[node] = replace(status, report=report)
+            node_status[node] = replace(status, report=report, lacks=missing_from(report))
     return node_status
 
 

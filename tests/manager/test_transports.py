@@ -12,7 +12,7 @@ from tests.manager.reconcile_fixtures import (
     statuses_of,
     two_heads,
 )
-from vastskyd.manager.commands.transports import set_volume_transport
+from vastskyd.manager.commands.settings import set_volume_transport
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
@@ -21,6 +21,7 @@ from vastskyd.model.api.requests import SetVolumeTransport
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import missing_from
 
 TO_NVME = SetVolumeTransport(volume="v", transport=Transport.NVME)
 
@@ -30,7 +31,7 @@ def upgraded(node_status: NodeStatuses, *older: str) -> NodeStatuses:
     for node, status in list(node_status.items()):
         if node not in older and status.report is not None:
             report = replace(status.report, targets=tuple(Transport), transports=tuple(Transport))
-            node_status[node] = replace(status, report=report)
+            node_status[node] = replace(status, report=report, lacks=missing_from(report))
     return node_status
 
 
@@ -50,7 +51,7 @@ def with_sectors(transaction: Transaction, *sizes: int) -> Transaction:
 
 def test_an_older_storage_host_keeps_volumes_on_nbd() -> None:
     context = unencrypted(Transaction(cluster((IN, IN))), upgraded(statuses_of(2), "s1"))
-    with pytest.raises(ConflictError, match=r"^s1 cannot export disks over NVMe over TCP"):
+    with pytest.raises(ConflictError, match="transport nvme is not supported on s1,"):
         set_volume_transport(context, TO_NVME)
     context = unencrypted(Transaction(cluster((IN, IN))), upgraded(statuses_of(2)))
     set_volume_transport(context, TO_NVME)

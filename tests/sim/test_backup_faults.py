@@ -29,13 +29,13 @@ from tests.sim.backups import (
 )
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import reboot_head
+from tests.sim.fixtures.releases import run_older
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import BusyError, ConflictError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.node.agent import NodeAgent
 
 RESTORE = requests.RestoreBackup(backup="v", name="r", head="n2")
 Fault = Callable[[SimCluster], Awaitable[object]]
@@ -244,23 +244,17 @@ def test_base_is_given_up_before_writes_block() -> None:
 
 @pytest.mark.long
 def test_hosts_of_an_older_release_get_no_backup_work(monkeypatch: pytest.MonkeyPatch) -> None:
-    older, content = {"n3"}, NodeAgent._content
-
-    def as_older(agent: NodeAgent) -> object:
-        revision, parts, found = content(agent)
-        return revision, parts | {"knows_backups": agent._node not in older}, found
-
-    monkeypatch.setattr(NodeAgent, "_content", as_older)
+    run_older(monkeypatch, {"n3"})
 
     async def body(cluster: SimCluster) -> None:
-        with pytest.raises(ConflictError, match="not supported on n3"):
+        with pytest.raises(ConflictError, match=r"backing up .* not supported on n3"):
             await add_target(cluster)
         await cluster.do(requests.SetManagers(managers=(NodeId("n1"),)), 300)
         await asyncio.sleep(30)
         await prepare(cluster, "n3")
-        with pytest.raises(ConflictError, match="n3 runs an older vastskyd"):
+        with pytest.raises(ConflictError, match=r"backing up .* not supported on n3"):
             await cluster.ask(BACK_UP)
-        with pytest.raises(ConflictError, match="not supported on n3"):
+        with pytest.raises(ConflictError, match=r"backing up .* not supported on n3"):
             await cluster.ask(requests.SetManagers(managers=tuple(map(NodeId, cluster.heads))))
         await cluster.detach()
         job = await start_copying(cluster)

@@ -10,6 +10,7 @@ from tests.sim.cluster import KEY, SimCluster, data_grain
 from tests.sim.encryption import plaintext
 from tests.sim.fixtures.encrypted import GRAINS, KEY_ID, OTHER_KEY, Body, new_volume
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import run_older
 from tests.sim.shares import new_share, served, share_view
 from tests.sim.sharing import device_of
 from vastskyd.model.api import requests
@@ -19,7 +20,6 @@ from vastskyd.model.errors import ConflictError, DamagedError, DeniedError, Inva
 from vastskyd.model.ids import NodeId
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.units import MIB, TIB
-from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.crypt import FakeCrypt, header, is_header
@@ -465,11 +465,8 @@ def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(thin: bo
 
 
 def test_older_hosts_get_no_encrypted_volume(monkeypatch: pytest.MonkeyPatch) -> None:
-    content, older = NodeAgent._content, set[str]()
-
-    def as_older(agent: NodeAgent) -> object:
-        revision, parts, found = content(agent)
-        return revision, parts | ({"key_ids": None} if agent._node in older else {}), found
+    older: set[str] = set()
+    run_older(monkeypatch, older)
 
     async def body(cluster: SimCluster) -> None:
         await written(cluster)
@@ -481,7 +478,7 @@ def test_older_hosts_get_no_encrypted_volume(monkeypatch: pytest.MonkeyPatch) ->
         await asyncio.sleep(10)
         managers = requests.SetManagers(managers=(MANAGER, *sorted(older)))
         for request in (attach(), new_volume("w"), managers):
-            with pytest.raises(ConflictError, match="where an older vastskyd runs"):
+            with pytest.raises(ConflictError, match=r"encryption .* an older vastskyd runs"):
                 await cluster.ask(request)
         await cluster.start_job(requests.RetireDisk(disk=_disk_of_first_leg(cluster)))
         await asyncio.sleep(120)
@@ -489,7 +486,6 @@ def test_older_hosts_get_no_encrypted_volume(monkeypatch: pytest.MonkeyPatch) ->
         slots = tuple(header_places(cluster)[0][0].slots)
         assert "encryption" in choose(slots).description.required_features
 
-    monkeypatch.setattr(NodeAgent, "_content", as_older)
     simulate(body)
 
 

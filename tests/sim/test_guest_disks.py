@@ -1,7 +1,6 @@
 """Tests guest disks: their exact sizes, their sectors, and the mark that udev reads."""
 
 import asyncio
-from collections.abc import Collection
 
 import pytest
 
@@ -9,6 +8,7 @@ from tests.sim import backups, shapes
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.disks import are_on, with_4kn_disks
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import device, grow
 from tests.sim.fixtures.volumes import simulate
 from tests.tiers import long_except
@@ -18,7 +18,6 @@ from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError, NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import KIB, MIB, TIB
-from vastskyd.node.agent import NodeAgent
 
 EFI_BYTES = 528 * KIB
 ODD_BYTES = 20 * MIB + 512
@@ -33,16 +32,6 @@ KINDS = {
 
 def guest(size_bytes: int = ODD_BYTES, **more: object) -> requests.CreateVolume:
     return requests.CreateVolume(name="v", size_bytes=size_bytes, for_guest=True, **more)
-
-
-def run_older(monkeypatch: pytest.MonkeyPatch, older: Collection[str]) -> None:
-    content = NodeAgent._content
-
-    def as_older(agent: NodeAgent) -> object:
-        revision, parts, problems = content(agent)
-        return revision, parts | {"guest_disks": agent._node not in older}, problems
-
-    monkeypatch.setattr(NodeAgent, "_content", as_older)
 
 
 @pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "thin"))
@@ -205,10 +194,11 @@ def test_database_rebuild(monkeypatch: pytest.MonkeyPatch, is_stored: bool) -> N
 
 
 def test_older_head_gets_no_guest_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, {"h2"})
-
     async def body(cluster: SimCluster) -> None:
         await cluster.do(guest(standby=("h2",)))
+        run_older(monkeypatch, {"h2"})
+        cluster.world.kill_daemon("h2")
+        await asyncio.sleep(10)
         await cluster.attach(head="h1")
         with pytest.raises(ConflictError, match="no standby head"):
             await cluster.ask(requests.FailoverVolume(volume="v"))
@@ -217,7 +207,7 @@ def test_older_head_gets_no_guest_disk(monkeypatch: pytest.MonkeyPatch) -> None:
             await cluster.ask(requests.SetForGuest(volume="v", for_guest=for_guest))
             with pytest.raises(ConflictError, match="a guest disk is not supported on h2"):
                 await cluster.attach(head="h2")
-        with pytest.raises(ConflictError, match="managing guest disks"):
+        with pytest.raises(ConflictError, match="guest disk, which is in use"):
             await cluster.ask(requests.SetManagers(managers=tuple(map(NodeId, ("h1", "h2", "s1")))))
 
     simulate(body, lambda: SimCluster(6))

@@ -6,16 +6,15 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.layout_changes import RAID1, RAID5, RAID6, check_geometry, new, refusal, to
+from tests.sim.fixtures.releases import run_older
 from tests.sim.parity import create_parity, parity_cluster
 from tests.sim.shapes import converged, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
 from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.node.agent import NodeAgent
 
 
 @pytest.mark.parametrize(
@@ -89,12 +88,8 @@ def test_refusals_name_the_missing_hosts() -> None:
 
 @pytest.mark.long
 def test_older_hosts_get_no_parity(monkeypatch: pytest.MonkeyPatch) -> None:
-    older, content = {"n4"}, NodeAgent._content
-
-    def as_older(agent: NodeAgent) -> object:
-        revision, parts, found = content(agent)
-        layouts = {"layouts": (*BASIC_LAYOUTS, Layout.MIRROR)} if agent._node in older else {}
-        return revision, parts | layouts, found
+    older = {"n4"}
+    run_older(monkeypatch, older)
 
     async def body(cluster: SimCluster) -> None:
         await cluster.create("m")
@@ -116,12 +111,12 @@ def test_older_hosts_get_no_parity(monkeypatch: pytest.MonkeyPatch) -> None:
             requests.AttachVolume(volume="v", head=NodeId("n4")),
             requests.SetManagers(managers=tuple(map(NodeId, ("n1", "n2", "n4")))),
         ):
-            assert "not supported on n4" in await refusal(cluster, request, ConflictError)
+            with pytest.raises(ConflictError, match=r"parity.* not supported on n4"):
+                await cluster.ask(request)
         older.clear()
         cluster.world.kill_daemon("n4")
         await cluster.until("it is widened", 30, lambda: cluster.state_of("v").copies == 4)
 
-    monkeypatch.setattr(NodeAgent, "_content", as_older)
     simulate(body, lambda: parity_cluster(7, 4))
 
 

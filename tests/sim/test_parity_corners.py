@@ -11,6 +11,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import maintain
 from tests.sim.fixtures.layout_changes import RAID1, RAID5, check_geometry, new, refusal, to
 from tests.sim.fixtures.legs import flip
+from tests.sim.fixtures.releases import run_older
 from tests.sim.parity import create_parity, fill, hosts_of, parity_cluster
 from tests.sim.shapes import converged, simulate
 from vastskyd.manager.rebuild.settings import with_settings
@@ -18,12 +19,10 @@ from vastskyd.manager.rules import migration
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
-from vastskyd.model.cluster.records import FailureDomain, Layout
+from vastskyd.model.cluster.records import FailureDomain
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.kernel.write_cache import WriteCache
 
 pytestmark = pytest.mark.long
@@ -129,12 +128,7 @@ def test_waiting_moves_do_not_each_examine_all_volumes(monkeypatch: pytest.Monke
 
 def test_an_older_host_with_a_leg_prevents_a_conversion(monkeypatch: pytest.MonkeyPatch) -> None:
     """If it returned, the metadata of its leg would name a layout that it cannot decode."""
-    content = NodeAgent._content
-
-    def as_older(agent: NodeAgent) -> object:
-        revision, parts, found = content(agent)
-        layouts = {"layouts": (*BASIC_LAYOUTS, Layout.MIRROR)} if agent._node == "n4" else {}
-        return revision, parts | layouts, found
+    run_older(monkeypatch, {"n4"})
 
     async def body(cluster: SimCluster) -> None:
         for name in "vw":
@@ -146,7 +140,6 @@ def test_an_older_host_with_a_leg_prevents_a_conversion(monkeypatch: pytest.Monk
         convert = requests.SetLayout(volume=name, layout=RAID5, legs=3)
         assert "not supported on n4" in await refusal(cluster, convert, ConflictError)
 
-    monkeypatch.setattr(NodeAgent, "_content", as_older)
     simulate(body, lambda: parity_cluster(4, 4))
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.sim import shapes
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.pools import run_older
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.snapshots import copied, make
 from tests.tiers import long_except
 from vastskyd.manager.state.pools import allocated

@@ -18,6 +18,7 @@ from tests.sim.fixtures.rebalancing import (
     used_volume,
 )
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import run_older
 from tests.sim.full_pass import compared
 from tests.sim.moves import add_disk, all_extents, legs_by_disk, plan, redundancy_kept
 from tests.sim.parity import hosts_of
@@ -29,7 +30,6 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import CancelledError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB, TIB
-from vastskyd.node.agent import NodeAgent
 
 VERY_SLOW = msgspec.structs.replace(POLICY, sync_rate_min_kib_s=1024, sync_rate_max_kib_s=1024)
 
@@ -293,13 +293,7 @@ def test_large_volume_is_spread_over_new_disks() -> None:
 
 
 def test_older_manager_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    content, older = NodeAgent._content, "n3"
-
-    def as_older(agent: NodeAgent) -> object:
-        revision, parts, problems = content(agent)
-        return revision, parts | {"disk_classes": agent._node != older}, problems
-
-    monkeypatch.setattr(NodeAgent, "_content", as_older)
+    run_older(monkeypatch, {"n3"})
 
     async def body(cluster: SimCluster) -> None:
         if len(cluster.managers) > 1:
@@ -307,7 +301,7 @@ def test_older_manager_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
         else:
             await cluster.do(REBALANCE)
             request = requests.SetManagers(managers=tuple(map(NodeId, ("n1", "n2", "n3"))))
-        with pytest.raises(ConflictError, match="not supported on n3"):
+        with pytest.raises(ConflictError, match=r"rebalancing.* not supported on n3"):
             await cluster.ask(request)
 
     simulate(body, hosts)

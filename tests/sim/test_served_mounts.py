@@ -3,9 +3,9 @@
 import asyncio
 
 import pytest
-from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, TUNING, SimCluster
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
 from tests.sim.served import (
     ADDRESS,
@@ -24,7 +24,6 @@ from tests.sim.served import (
 )
 from tests.sim.shapes import INSTANT, LARGE_TUNING, simulate
 from vastskyd.head.volume_services import POLL_S
-from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.serving import Mount, Serving, Share, ShareUser
 from vastskyd.model.errors import ConflictError, InvalidError
@@ -192,12 +191,7 @@ def test_a_head_runs_only_the_units_that_it_lists() -> None:
 
 
 def test_an_older_head_never_gets_a_mount(monkeypatch: pytest.MonkeyPatch) -> None:
-    older = {"n2"}
-    with_report = NodeStatus.with_report
-
-    def reported(status: NodeStatus, report, shared=None) -> NodeStatus:
-        is_older = any(report.boot_id == boot_ids.get(name) for name in older)
-        return with_report(status, replace(report, mounts=not is_older), shared)
+    run_older(monkeypatch, {"n2"})
 
     async def body(cluster: SimCluster) -> None:
         await cluster.create()
@@ -221,14 +215,7 @@ def test_an_older_head_never_gets_a_mount(monkeypatch: pytest.MonkeyPatch) -> No
         assert "an older vastskyd" in (await problem_kinds(cluster))["service-failed"]
         assert not kernel_of(cluster, "n2").served
 
-    def build() -> SimCluster:
-        cluster = hosts()
-        boot_ids.update({name: kernel_of(cluster, name).boot_id for name in cluster.heads})
-        return cluster
-
-    boot_ids: dict[str, str] = {}
-    monkeypatch.setattr(NodeStatus, "with_report", reported)
-    simulate(body, build)
+    simulate(body, hosts)
 
 
 @pytest.mark.long

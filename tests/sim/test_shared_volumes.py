@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN, KINDS, ended
 from tests.sim.shapes import INSTANT, LARGE_TUNING
 from tests.sim.shares import new_share
@@ -29,7 +30,6 @@ from vastskyd.model.cluster.records import CacheMode, Encryption
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB, TIB
-from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.cluster import Shape
 
 
@@ -266,11 +266,8 @@ def test_user_is_removed_from_the_cluster_only_when_dead() -> None:
 
 
 def test_older_hosts_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    older, content = {"s3"}, NodeAgent._content
-
-    def without_sharing(agent: NodeAgent) -> object:
-        revision, parts, problems = content(agent)
-        return revision, parts | {"shared_volumes": agent._node not in older}, problems
+    older = {"s3"}
+    run_older(monkeypatch, older)
 
     async def downgrade(rig: Rig, host: str) -> None:
         older.clear()
@@ -292,5 +289,4 @@ def test_older_hosts_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
         await asyncio.sleep(60)
         assert rig.cluster.owner("v") == "h1"
 
-    monkeypatch.setattr(NodeAgent, "_content", without_sharing)
     run(body)

@@ -9,10 +9,10 @@ import pytest
 from tests.sim import backups, full_pass, shapes
 from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.fixtures import volumes
+from tests.sim.fixtures.releases import run_older
 from tests.sim.shares import ADDRESS, LAN, add_user, new_share, served, share_view
 from tests.tiers import long_except
 from vastskyd.manager.commands import dispatch
-from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.serving import NfsNetwork
@@ -220,27 +220,20 @@ def test_older_managers_and_shares_exclude_each_other(monkeypatch: pytest.Monkey
             await cluster.do(requests.SetManagers(managers=names))
             await asyncio.sleep(15)
 
-        older.add(cluster.world.hosts["n3"].kernel.boot_id)
+        await cluster.ask(requests.SetStorageTrust(trusted=True))
         await set_managers("n1", "n2", "n3")
         cluster.world.power_cut("n3")
         await asyncio.sleep(15)
         with pytest.raises(ConflictError, match="not supported on n3"):
             await cluster.ask(new_share())
         cluster.power_on("n3")
-        older.add(cluster.world.hosts["n3"].kernel.boot_id)
         await set_managers("n1")
         await cluster.do(new_share())
         assert "n3" not in cluster.state_of("docs").standby
         with pytest.raises(ConflictError, match="not supported on n3"):
             await set_managers("n1", "n2", "n3")
 
-    def reported(status: NodeStatus, report, shared=None) -> NodeStatus:
-        report = msgspec.structs.replace(report, mounts=report.boot_id not in older)
-        return with_report(status, report, shared)
-
-    older: set[str] = set()
-    with_report = NodeStatus.with_report
-    monkeypatch.setattr(NodeStatus, "with_report", reported)
+    run_older(monkeypatch, {"n3"})
     simulate(body, lambda: shapes.converged(15, 3))
 
 

@@ -10,6 +10,7 @@ from tests.sim import full_pass, shapes, stores
 from tests.sim.cluster import KEY, SimCluster
 from tests.sim.fixtures.encrypted import KEY_ID, OTHER_KEY, Body, new_volume
 from tests.sim.fixtures.recovery import heard, lose, recover, settings
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
 from tests.sim.shares import add_user, new_share
 from vastskyd.dbus.interfaces import INTERFACES
@@ -24,7 +25,6 @@ from vastskyd.model.errors import ConflictError, DeniedError, InvalidError
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
-from vastskyd.node.agent import NodeAgent
 from vastskyd.node.shutdown_notice import give_notice
 from vastskyd.storage.service import StorageRole
 
@@ -222,11 +222,7 @@ def test_a_storage_token_cannot_take_over_the_name_of_a_head() -> None:
 
 
 def test_older_hosts_cannot_enforce_the_restriction(monkeypatch: pytest.MonkeyPatch) -> None:
-    content = NodeAgent._content
-
-    def as_older(agent: NodeAgent) -> object:
-        revision, parts, found = content(agent)
-        return revision, parts | {"sealing": agent._node != "s1"}, found
+    run_older(monkeypatch, {"s1"}, "0.4.0")
 
     async def body(cluster: SimCluster) -> None:
         with pytest.raises(ConflictError, match="not supported on s1"):
@@ -235,7 +231,6 @@ def test_older_hosts_cannot_enforce_the_restriction(monkeypatch: pytest.MonkeyPa
         with pytest.raises(ConflictError, match="not supported on s1"):
             await cluster.ask(RESTRICT)
 
-    monkeypatch.setattr(NodeAgent, "_content", as_older)
     simulate(body)
 
 

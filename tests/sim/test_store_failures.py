@@ -8,6 +8,7 @@ import pytest
 from tests.sim import full_pass, shapes
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.recovery import RECORDED_S, lose, reboot_all, recover, settings
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import REVOKE, problems
 from tests.sim.stores import (
     SIZE_BYTES,
@@ -25,7 +26,6 @@ from tests.sim.stores import (
 from vastskyd.manager.features.objects import recovery as store_recovery
 from vastskyd.manager.features.objects.recovery import confirmed_access
 from vastskyd.manager.service import Manager
-from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import Role
@@ -129,16 +129,12 @@ def test_a_standby_without_the_package_or_of_an_older_release_is_skipped(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     older: set[str] = set()
-    with_report = NodeStatus.with_report
-
-    def aged(status, report, shared=None):
-        report = msgspec.structs.replace(report, mounts=report.boot_id not in older)
-        return with_report(status, report, shared)
+    run_older(monkeypatch, older)
 
     async def body(cluster: SimCluster) -> None:
         await cluster.do(new_store(head="n2", standby=("n3", "n4", "n1")))
         cluster.world.hosts["n4"].kernel.missing_packages = {"index": "postgresql"}
-        older.add(cluster.world.hosts["n3"].kernel.boot_id)
+        older.add("n3")
         cluster.world.kill_daemon("n3")
         await asyncio.sleep(20)
         with pytest.raises(ConflictError, match="older"):
@@ -149,7 +145,6 @@ def test_a_standby_without_the_package_or_of_an_older_release_is_skipped(
         assert (view.index.head, view.sets[0].head) == ("n1", "n4")
         await until_writable(cluster)
 
-    monkeypatch.setattr(NodeStatus, "with_report", aged)
     simulate(body, hosts=4)
 
 

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.releases import run_older
 from tests.sim.stores import gateways, new_key, new_store, simulate, store_view
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests
@@ -30,7 +31,7 @@ def test_append_only_keys_and_reclaiming_beside_an_older_head(
             )
             for v in report.head.volumes
         )
-        report = replace(report, version="0.4.0", head=replace(report.head, volumes=volumes))
+        report = replace(report, head=replace(report.head, volumes=volumes))
         return with_report(status, report, *more)
 
     async def body(cluster: SimCluster) -> None:
@@ -47,6 +48,7 @@ def test_append_only_keys_and_reclaiming_beside_an_older_head(
             assert service.config.reclaimed_ms
 
         monkeypatch.setattr(NodeStatus, "with_report", aged)
+        run_older(monkeypatch, cluster.heads, "0.4.0")
         await cluster.do(new_key("bob"))
         for request in (new_key("carol", append_only=True), RECLAIM):
             with pytest.raises(ConflictError, match="where an older vastskyd runs"):
@@ -57,10 +59,8 @@ def test_append_only_keys_and_reclaiming_beside_an_older_head(
 
 
 def test_only_a_command_after_the_upgrade_certifies_bucket_names(monkeypatch) -> None:
-    with_report = NodeStatus.with_report
-
-    def aged(status, report, *more):
-        return with_report(status, replace(report, version="0.4.0"), *more)
+    older = {"n1"}
+    run_older(monkeypatch, older, "0.4.0")
 
     async def body(cluster: SimCluster) -> None:
         async def wildcards_after(request, store="media"):
@@ -73,7 +73,7 @@ def test_only_a_command_after_the_upgrade_certifies_bucket_names(monkeypatch) ->
         names = {"dns_names": ("s3.example",)}
         assert await wildcards_after(new_store(head="n2", **names)) == []
         assert await wildcards_after(change(**names)) == []
-        monkeypatch.setattr(NodeStatus, "with_report", with_report)
+        older.clear()
         await cluster.do(new_store("reported", head="n1", address="192.0.2.22/24"))
         assert await wildcards_after(change(address="192.0.2.30/24")) == []
         assert await wildcards_after(change(**names)) == ["*.s3.example"]
@@ -82,5 +82,4 @@ def test_only_a_command_after_the_upgrade_certifies_bucket_names(monkeypatch) ->
         new = new_store("new", head="n1", address="192.0.2.21/24", **names)
         assert await wildcards_after(new, "new") == ["*.s3.example"]
 
-    monkeypatch.setattr(NodeStatus, "with_report", aged)
     simulate(body)

@@ -3,17 +3,16 @@
 import asyncio
 from functools import partial
 
-import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.pools import TWO_STORES, attach_thin, problems, spacious
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.snapshots import HEAD, OTHER, at_the_end, copied, fail_steps, make, write_to
 from tests.sim.fixtures.volumes import simulate
 from tests.sim.shapes import converged
 from tests.tiers import long_except
-from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests
 from vastskyd.model.api.changed_ranges import RangeCollector
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -226,13 +225,7 @@ def test_clone_that_cannot_be_extended_fails_and_blocks_nothing() -> None:
 def test_clone_is_thick_beside_a_host_of_an_older_release(
     monkeypatch: pytest.MonkeyPatch, is_online: bool
 ) -> None:
-    with_report = NodeStatus.with_report
-
-    def as_older(status: NodeStatus, report: object, shared: object = None) -> NodeStatus:
-        is_newer = not (report.head and report.head.volumes)
-        return with_report(status, msgspec.structs.replace(report, thin_clones=is_newer), shared)
-
-    monkeypatch.setattr(NodeStatus, "with_report", as_older)
+    run_older(monkeypatch, {HEAD})
 
     async def body(cluster: SimCluster) -> None:
         await write_source(cluster, 40 * MIB)

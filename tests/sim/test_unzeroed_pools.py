@@ -16,11 +16,11 @@ from tests.sim.fixtures.pools import (
     attach_thin,
     has_old_contents,
     overwrite,
-    run_older,
     used,
     with_old_contents,
 )
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.snapshots import HEAD, OTHER, make
 from tests.sim.fixtures.volumes import simulate
 from tests.tiers import long_except
@@ -34,6 +34,7 @@ from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ondisk.disk_metadata import UNZEROED_POOL_FEATURE
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.protocol.levels import adapt
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import KIB, MIB
 from vastskyd.simulator.kernel.md import FakeMd
 from vastskyd.simulator.kernel.pools import FakeThinPools
@@ -324,7 +325,9 @@ def test_older_host_gets_no_unzeroed_pool(monkeypatch: pytest.MonkeyPatch) -> No
         older.update((OTHER, "s3"))
         for host in sorted(older):
             await cluster.until(
-                "it has reported", 90, lambda h=host: not status_of(cluster, h).knows_unzeroed_pools
+                "it has reported",
+                90,
+                lambda h=host: not status_of(cluster, h).has(Capability.UNZEROED_POOLS),
             )
         with pytest.raises(ConflictError, match=r"thin pool .* older vastskyd"):
             await cluster.ask(requests.FailoverVolume(volume="v", head=OTHER))

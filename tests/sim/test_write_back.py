@@ -10,6 +10,7 @@ from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, Shape, SimCluster, 
 from tests.sim.fixtures.caches import check_writers_are_killed_first
 from tests.sim.fixtures.pools import has_old_contents, used
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
 from tests.sim.fixtures.volumes import simulate
 from tests.sim.served import served_on
@@ -26,7 +27,6 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB
-from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.disks import FakeMedia
@@ -609,23 +609,17 @@ def test_older_storage_host_is_write_through(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_older_head_gets_no_write_back_volume(monkeypatch: pytest.MonkeyPatch) -> None:
-    content = NodeAgent._content
-
-    def as_older(agent: NodeAgent) -> object:
-        revision, parts, problems = content(agent)
-        return revision, parts | {"write_back": False}, problems
-
     async def body(rig: Rig) -> None:
         cluster = rig.cluster
         await cluster.detach()
-        monkeypatch.setattr(NodeAgent, "_content", as_older)
+        run_older(monkeypatch, {HEAD})
         rig.world.kill_daemon(HEAD)
         await asyncio.sleep(10)
         attach = requests.AttachVolume(volume="v", head=NodeId(HEAD))
         for request in (attach, new_volume("w", cache=BACK), requests.SetClusterCache(cache=BACK)):
             with pytest.raises(ConflictError, match="write-back is not supported"):
                 await cluster.ask(request)
-        with pytest.raises(ConflictError, match="managing write-back volumes"):
+        with pytest.raises(ConflictError, match="write-back, which is in use"):
             await cluster.ask(requests.SetManagers(managers=(MANAGER, HEAD, "s1")))
 
     run(body)

@@ -151,8 +151,8 @@ MUTANTS = (
     _simulated(
         "older-head",
         "a head that does not compare bitmaps gets a write-back volume",
-        "vastskyd/manager/state/node_status.py",
-        ("return self.report is not None and self.report.write_back", "return True"),
+        "vastskyd/model/state/capabilities.py",
+        ("report: report.write_back", "report: True"),
         "older_head_gets_no_write_back_volume",
     ),
     mutant(
@@ -168,5 +168,13 @@ MUTANTS = (
         _BITMAPS,
         ("        union |= other.dirty\n", "        union |= own.dirty\n"),
         _ON_FILES,
+    ),
+    mutant(
+        "write-back-on-older-standby",
+        "a head that cannot attach a volume is accepted as its standby",
+        "vastskyd/manager/commands/settings.py",
+        ("cached=cached), heads)", "cached=cached), ())"),
+        "tests/manager/test_capabilities.py"
+        "::test_a_head_that_cannot_attach_a_volume_is_refused_as_its_standby",
     ),
 )

@@ -103,7 +103,7 @@ MUTANTS = (
         "on-older-storage",
         "a leg moves to a host that drops the key's id from its disk",
         "vastskyd/manager/state/sector_sizes.py",
-        ("if volume.key_id and not status.knows_encryption:", "if False:"),
+        (".lacks_for(volume, Role.STORAGE)", ".lacks[:0]"),
         "older_hosts_get_no_encrypted_volume",
     ),
     mutant(

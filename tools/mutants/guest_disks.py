@@ -24,8 +24,8 @@ MUTANTS = (
     mutant(
         "guest-disk-on-older-standby",
         "a guest disk fails over to a head that would activate its contents",
-        "vastskyd/manager/state/node_status.py",
-        ("if volume.needs_guest_support() and not self.knows_guest_disks:", "if False:"),
+        "vastskyd/model/state/capabilities.py",
+        ("volumes=Volume.needs_guest_support", "volumes=_never"),
         f"{_GUESTS}::test_older_head_gets_no_guest_disk",
     ),
     mutant(

@@ -51,8 +51,8 @@ MUTANTS = (
     mutant(
         "pool-given-to-older-host",
         "a host of release 0.3.0 gets an unzeroed pool",
-        "vastskyd/manager/state/node_status.py",
-        ("self.knows_unzeroed_pools if volume.pool.unzeroed else ", ""),
+        "vastskyd/model/state/capabilities.py",
+        ("report: report.unzeroed_pools", "report: report.pools"),
         f"{_TESTS}::test_older_host_gets_no_unzeroed_pool",
     ),
 )

@@ -12,13 +12,13 @@ from vastskyd.head.gateways import query_gateway
 from vastskyd.head.statistics import read_statistics
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import ManagerHost
-from vastskyd.model.cluster.records import Layout, Transport
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
 from vastskyd.model.revisions import generation_of
+from vastskyd.model.state.capabilities import RELEASE_REPORT
 from vastskyd.model.state.desired_state import (
     HeadDesiredState,
     NodeDesiredState,
@@ -286,12 +286,7 @@ class NodeAgent:
     def _content(self) -> _Content:
         parts = {name: reported for name, (reported, _) in self._reported.items()}
         parts["transports"] = self._kernel.initiator.transports()
-        parts["targets"] = tuple(Transport)
-        parts["layouts"] = tuple(Layout)
-        parts["knows_backups"] = parts["write_back"] = True
-        parts["pools"] = parts["thin_clones"] = parts["mounts"] = True
-        parts["shared_volumes"] = parts["disk_classes"] = True
-        parts["unzeroed_pools"] = parts["guest_disks"] = parts["sealing"] = True
+        parts.update(RELEASE_REPORT, version=__version__)
         parts["key_ids"] = self._kernel.crypt.key_ids()
         parts["can_manage"] = self._can_manage()
         return self._revision_reported(), parts, self._watchdog.problems()
@@ -306,7 +301,6 @@ class NodeAgent:
             sequence=self._sequence,
             revision=revision,
             problems=problems,
-            version=__version__,
             **parts,
         )
         self._last_sent = content

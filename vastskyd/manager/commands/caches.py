@@ -2,13 +2,13 @@
 
 import msgspec
 
-from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetClusterCache
-from vastskyd.model.cluster.records import CacheMode, Role, Severity, Volume
+from vastskyd.model.cluster.records import CacheMode, Severity, Volume
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 
 
 def set_cluster_cache(context: PlanningContext, request: SetClusterCache) -> None:
@@ -17,7 +17,7 @@ def set_cluster_cache(context: PlanningContext, request: SetClusterCache) -> Non
     if cluster.cache is request.cache:
         return
     if request.cache is CacheMode.WRITE_BACK:
-        _check_releases(context, ())
+        check_cluster(context, Capability.WRITE_BACK)
     context.records.put(msgspec.structs.replace(cluster, cache=request.cache))
     message = f"new volumes use {request.cache} from now on"
     context.event(Severity.INFO, "default-cache-set", cluster.id, message)
@@ -34,17 +34,4 @@ def check_cache(context: PlanningContext, volume: Volume) -> None:
             " that is neither served nor shared",
         )
     heads = () if volume.attachment is None else (volume.attachment.head,)
-    _check_releases(context, (*heads, *volume.standby))
-
-
-def _check_releases(context: PlanningContext, heads: tuple[NodeId, ...]) -> None:
-    """Checks `heads` and all heads that are online. Older storage hosts just decline write-back."""
-    older = [
-        node.id
-        for node in context.records.nodes.values()
-        if node.id in heads or (Role.HEAD in node.roles and context.node_status[node.id].online)
-        if not context.node_status[node.id].knows_write_back
-    ]
-    if older:
-        check_reported(context, older)
-        raise older_release(older, "write-back")
+    check_cluster(context, Capability.WRITE_BACK, also=(*heads, *volume.standby))

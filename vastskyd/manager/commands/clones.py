@@ -7,7 +7,6 @@ clone can be used at once, and has every write when its own copies take over.
 
 import msgspec
 
-from vastskyd.manager.commands.guest_disks import check_managers
 from vastskyd.manager.commands.settings import check_guest_sectors, check_volume
 from vastskyd.manager.commands.snapshots import (
     check_space,
@@ -17,8 +16,6 @@ from vastskyd.manager.commands.snapshots import (
 )
 from vastskyd.manager.rules.clones import with_clone, with_clone_segments
 from vastskyd.manager.rules.copy_changes import missing_bytes
-from vastskyd.manager.rules.releases import check_pools
-from vastskyd.manager.state.alignment import check_alignment
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
@@ -39,12 +36,13 @@ from vastskyd.manager.state.pools import (
     supports_unzeroed,
 )
 from vastskyd.manager.state.sector_sizes import sector_bytes
+from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts, hosts_without
 from vastskyd.manager.state.volumes import check_name_free, new_volume
 from vastskyd.model.api.requests import CloneVolume
 from vastskyd.model.clone_sources import source_disk
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import changed_labels
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check
 from vastskyd.model.cluster.pools import CLONES_MAX, Pool
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
@@ -56,6 +54,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.cluster.volume_settings import INHERITED, values_of
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import volume_name
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import GRAIN_BYTES, align_up, format_unrounded
 
 _FIRST_EPOCH = 1
@@ -72,13 +71,13 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     name = volume_name(request.name)
     check_name_free(context, name)
     snapshot = get_snapshot(context, source.id, request.snapshot)[2] if request.snapshot else None
-    check_pools(context, "a clone")
+    check_cluster(context, Capability.POOLS, "a clone")
     check_copied(context, source, "be cloned")
     check_formatted(source, "be cloned")
     heads = [node.id for node in context.records.nodes.values() if Role.HEAD in node.roles]
     heads = heads if source.attachment is None else [source.attachment.head]
-    if all(context.node_status[head].lacks_alignment_check for head in heads):
-        check_alignment(context, source, heads)
+    if not any(context.node_status[head].has(Capability.ALIGNMENT) for head in heads):
+        check_hosts(context, Capability.ALIGNMENT, heads if needs_alignment_check(source) else ())
     source, pool = ensure_pool(context, source)
     check_steps(source, pool)
     _check_count(source, pool)
@@ -128,7 +127,6 @@ def _with_options(
     clone = msgspec.structs.replace(
         clone, size_bytes=size_bytes, labels=labels, for_guest=for_guest
     )
-    check_managers(context, clone)
     check_volume(context, clone, ("layout", "labels"))
     return clone
 
@@ -137,14 +135,8 @@ def _supports_thin_clones(context: PlanningContext, source: Volume) -> bool:
     """Returns whether the hosts that are online support thin clones. So must all managers, since an
     older one would drop them from the pool's record, and the source's head, since an older one
     would export the plain contents in place of a pool."""
-    status, needed = context.node_status, set(context.records.the_cluster().managers)
-    if source.attachment is not None:
-        needed.add(source.attachment.head)
-    return all(
-        status[node].knows_thin_clones
-        for node in context.records.nodes
-        if status[node].online or node in needed
-    )
+    heads = () if source.attachment is None else (source.attachment.head,)
+    return not hosts_without(context, Capability.THIN_CLONES, (*heads, *all_managers(context)))
 
 
 def _thin_space(context: PlanningContext, source: Volume, pool: Pool, clone: Volume) -> PoolSpace:

@@ -2,7 +2,6 @@
 
 import msgspec
 
-from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.rules.copy_changes import (
     add_missing_legs,
     described,
@@ -11,10 +10,9 @@ from vastskyd.manager.rules.copy_changes import (
     with_geometry,
 )
 from vastskyd.manager.rules.layout_changes import begin_change, new_legs_fit
-from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.rules.widening import widest
 from vastskyd.manager.state.absences import with_absences
-from vastskyd.manager.state.alignment import check_alignment, copy_obstacle
+from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.conversion_space import conversion_shortage
@@ -23,10 +21,19 @@ from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.sector_sizes import sector_size_note
 from vastskyd.manager.state.shortage import class_note
+from vastskyd.manager.state.support import (
+    all_managers,
+    check_cluster,
+    check_hosts,
+    check_reported,
+    check_support,
+    is_in_use,
+    reported_hosts,
+)
 from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.api.requests import SetCopies, SetLayout
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check, uses_parity
+from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
     COPIES_MAX,
     DEFAULT_LAYOUT,
@@ -35,8 +42,8 @@ from vastskyd.model.cluster.records import (
     Segment,
     Volume,
 )
-from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, UnreachableError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError
+from vastskyd.model.state.capabilities import FOR_LAYOUT, Capability
 from vastskyd.model.units import format_size
 
 
@@ -96,9 +103,7 @@ def _change(
     changed = with_geometry(volume, copies, layout, auto_legs=auto_legs)
     if any(each.layout for each in changed.segments) and (why := copy_obstacle(context, volume)):
         raise ConflictError(why, hint="detach it first, or attach it on another head")
-    if not needs_alignment_check(volume):
-        on = volume.user_attachment()
-        check_alignment(context, changed, (on.head, *volume.standby) if on else volume.standby)
+    check_support(context, changed)
     for job in running:
         why = f"volume {volume.name}: superseded by a later request for {described(changed)}"
         context.fail_job(job, ConflictError(why))
@@ -168,67 +173,26 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
                 hint="wait until it has grown: `vastskyctl job list --running` shows its job",
             )
         check_layout(context, layout)
-        check_layout(
-            context, Layout.MIRROR, "a change of layout"
-        )  # both were added in the same release
+        check_cluster(context, Capability.LAYOUT_CHANGES)
         if has_parity and not uses_parity(volume):
-            _check_hosts(context, volume, layout)
+            _check_hosts(context, volume)
 
 
-def _check_hosts(context: PlanningContext, volume: Volume, layout: Layout) -> None:
+def _check_hosts(context: PlanningContext, volume: Volume) -> None:
     """Raises an error unless the volume's hosts support its first parity, even if offline."""
     heads = [] if volume.attachment is None else [volume.attachment.head]
     legs = (leg for segment in volume.all_segments() for leg in segment.all_legs())
     hosts = sorted({node for leg in legs if (node := context.node_of(leg.extent))})
-    reported = [node for node in hosts if context.node_status[node].report is not None]
-    _check_offline(context, heads + reported, layout)
-    check_raid456(context, *heads, *volume.standby)
+    check_hosts(context, Capability.PARITY, (*heads, *reported_hosts(context, hosts)))
+    check_hosts(context, Capability.RAID456, heads)
 
 
-def check_layout(context: PlanningContext, layout: Layout, what: str = "") -> None:
-    """Raises ConflictError unless all online hosts support the layout: any of them may get a leg of
-    the volume.
-    """
-    older = [
-        node
-        for node in sorted(context.records.nodes)
-        if context.node_status[node].online and not context.node_status[node].knows(layout)
-    ]
-    if older:
-        check_reported(context, older)
-        raise older_release(older, what or f"layout {layout}")
-    cluster = context.records.the_cluster()
-    # An older manager cannot load records with parity, so it could not take over.
-    managers = (*cluster.managers, *cluster.new_managers) if LAYOUTS[layout].parity_legs else ()
-    unsure = [node for node in managers if not context.node_status[node].knows(layout)]
-    if unsure and not has_parity_volumes(context):
-        _check_offline(context, unsure, layout)
-
-
-def _check_offline(context: PlanningContext, nodes: list[NodeId], layout: Layout) -> None:
-    """Raises an error unless the nodes are known to support the layout, even if offline."""
-    for node in nodes:
-        if context.node_status[node].report is None:
-            raise UnreachableError(
-                f"{node} is unreachable, and has not reported whether it supports layout {layout}",
-                hint=unreachable_hint(node),
-            )
-        if not context.node_status[node].knows(layout):
-            raise older_release([node], f"layout {layout}")
-
-
-def check_raid456(context: PlanningContext, *heads: NodeId) -> None:
-    for head in heads:
-        if context.node_status[head].lacks_raid456:
-            raise ConflictError(
-                f"the kernel of {head} has no raid456 module, which volumes with parity need",
-                hint=f"on {head}: `modprobe raid456` says why, unless the kernel's page size is"
-                " not 4 KiB; or use another head",
-            )
-
-
-def has_parity_volumes(context: PlanningContext) -> bool:
-    return any(map(uses_parity, context.records.volumes.values()))
+def check_layout(context: PlanningContext, layout: Layout) -> None:
+    """Raises an error unless the managers, and all hosts that may get a leg, support the layout."""
+    if capability := FOR_LAYOUT.get(layout):
+        check_cluster(context, capability)
+    if capability is Capability.PARITY and not is_in_use(context, capability):
+        check_reported(context, all_managers(context))
 
 
 def _space_hint(context: PlanningContext) -> str:

@@ -2,10 +2,10 @@
 
 import shlex
 
-from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.rules.disk_retirement import retire
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk, names_of
 from vastskyd.manager.state.new_ids import new_disk_id
+from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.api.requests import EnrolDisk, RetireDisk
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Disk, DiskState, Role

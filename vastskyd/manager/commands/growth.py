@@ -5,15 +5,17 @@ import msgspec
 from vastskyd.manager.rules.growth import begin_growth
 from vastskyd.manager.state.clones import check_copied, source_of
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.guest_disks import older_managers, rounded_size
+from vastskyd.manager.state.guest_disks import rounded_size
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.new_segments import check_thin_size, place_for
 from vastskyd.manager.state.pools import check_pool_created, check_pool_size, is_growing, is_thin
+from vastskyd.manager.state.support import hosts_without
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created
 from vastskyd.model.api.requests import GrowVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import VolumeCondition
 from vastskyd.model.units import align_up, format_unrounded
 
@@ -49,7 +51,7 @@ def _repeated(context: PlanningContext, volume: Volume) -> Job:
 
 def _queue(context: PlanningContext, clone: Volume, size_bytes: int) -> None:
     """A clone's size determines where its contents are in its source's pool, so it must wait."""
-    if older_managers(context):
+    if hosts_without(context, Capability.LABELS):
         check_copied(context, clone, "grow")
     if not is_thin(clone) and (more_bytes := align_up(size_bytes) - align_up(clone.size_bytes)):
         place_for(context, clone, more_bytes)

@@ -1,19 +1,16 @@
 """Records the cluster key's id, and checks requests for encrypted volumes."""
 
-from collections.abc import Iterable
-
 import msgspec
 
-from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.encryption import older_nodes
+from vastskyd.manager.state.support import check_cluster, check_hosts
 from vastskyd.model.api.requests import SetKey
 from vastskyd.model.cluster.keys import CHOOSE_HINT, is_key_id, load_hint
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 
-_FEATURE = "encryption at rest"
 _KEYS_NAMED_MAX = 5
 
 
@@ -30,7 +27,7 @@ def set_key(context: PlanningContext, request: SetKey) -> None:
         )
     is_first = not cluster.key_id and len(known) <= 1
     if cluster.key_id != request.key_id and (request.replace or is_first):
-        _refuse_older(context, older_nodes(context))
+        check_cluster(context, Capability.ENCRYPTION)
         context.records.put(msgspec.structs.replace(cluster, key_id=request.key_id, key_choices=()))
         message = f"new encrypted volumes use key {request.key_id} from now on"
         context.event(Severity.INFO, "key-set", cluster.id, message)
@@ -52,7 +49,7 @@ def key_for_new_volume(context: PlanningContext) -> str:
             hint="create one with `vastskyctl cluster key create`, and run `vastskyctl cluster key"
             " load` on each head",
         )
-    _refuse_older(context, older_nodes(context))
+    check_cluster(context, Capability.ENCRYPTION)
     return key_id
 
 
@@ -62,21 +59,8 @@ def check_key(context: PlanningContext, volume: Volume, *heads: NodeId) -> None:
     for head in heads if volume.key_id else ():
         status = context.node_status[head]
         if status.online and status.report is not None and not status.has_key_of(volume):
-            _refuse_older(context, [] if status.knows_encryption else [head])
+            check_hosts(context, Capability.ENCRYPTION, [head])
             raise ConflictError(
                 f"volume {volume.name} is encrypted with key {volume.key_id}, which {head} lacks",
                 hint=load_hint(head),
             )
-
-
-def check_key_managers(context: PlanningContext, managers: Iterable[NodeId]) -> None:
-    """Raises ConflictError if one of the managers would forget which volumes are encrypted."""
-    older = [node for node in managers if not context.node_status[node].knows_encryption]
-    if older and _known_keys(context):
-        raise older_release(older, "managing a cluster with encrypted volumes")
-
-
-def _refuse_older(context: PlanningContext, nodes: list[NodeId]) -> None:
-    if nodes:
-        check_reported(context, nodes)
-        raise older_release(nodes, _FEATURE)

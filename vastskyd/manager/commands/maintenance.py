@@ -2,16 +2,17 @@
 
 import msgspec
 
-from vastskyd.manager.commands.copies import check_layout
 from vastskyd.manager.rules.maintenance import bytes_on, end_maintenance
 from vastskyd.manager.rules.switch_off import only_copies, overloaded
 from vastskyd.manager.state.absences import is_released
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import MaintainNode, ResumeNode
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.maintenance import Maintenance
-from vastskyd.model.cluster.records import Layout, Node, Severity
+from vastskyd.model.cluster.records import Node, Severity
 from vastskyd.model.errors import CancelledError, ConflictError, InvalidError
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.times import format_duration
 
 MAINTENANCE_MAX_S = 30 * 86_400.0
@@ -27,7 +28,7 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
             hint=f"at most {format_duration(MAINTENANCE_MAX_S)}, which you can extend later",
         )
     if request.empty and only_copies(context, node):
-        check_layout(context, Layout.MIRROR, "moving a single copy")  # added in the same release
+        check_cluster(context, Capability.LAYOUT_CHANGES, "moving a single copy")
     if not (request.empty or request.force or request.shutting_down):
         _check_dispensable(context, node)
     if node.maintenance is None or not request.shutting_down:

@@ -2,27 +2,25 @@
 
 import msgspec
 
-from vastskyd.manager.commands.copies import has_parity_volumes
-from vastskyd.manager.commands.guest_disks import check_new_managers
-from vastskyd.manager.commands.keys import check_key_managers
-from vastskyd.manager.commands.nodes import check_sealing
-from vastskyd.manager.commands.placement import check_placement_managers
-from vastskyd.manager.commands.service_checks import check_service_managers
-from vastskyd.manager.commands.uses import check_releases
-from vastskyd.manager.rules.managers import end_change, has_older_manager, managers_of
-from vastskyd.manager.rules.releases import older_release
+from vastskyd.manager.rules.managers import end_change, managers_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import (
+    check_cluster,
+    check_hosts,
+    check_new_managers,
+    hosts_without,
+    reported_hosts,
+)
 from vastskyd.model.api.requests import SetManagers
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import KeptCa
-from vastskyd.model.cluster.records import CacheMode, Cluster, Role, Severity
+from vastskyd.model.cluster.records import Cluster, Role, Severity
 from vastskyd.model.errors import TEXT_LENGTH_MAX, CancelledError, ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
+from vastskyd.model.state.capabilities import Capability
 
 _NUMBERS = (1, 3, 5)
-# These releases neither keep abandoned managers nor notice that etcd was founded again.
-_OLDER = ("0.3.0", "0.4.0")
 
 
 def set_managers(context: PlanningContext, request: SetManagers) -> Job:
@@ -30,8 +28,7 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
     cluster = context.records.the_cluster()
     wanted = tuple(context.records.node(node).id for node in dict.fromkeys(request.managers))
     _check_set(context, cluster, wanted)
-    check_service_managers(context, (node for node in wanted if node not in managers_of(cluster)))
-    _check_features(context, wanted)
+    check_new_managers(context, wanted)
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
         if is_same:
@@ -63,9 +60,8 @@ def cancel_change(context: PlanningContext, job: Job) -> None:
 
 def _request(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
     if cluster.new_managers and len(wanted) > 1:
-        reports = {node: context.node_status[node].report for node in wanted}
-        if older := [node for node, each in reports.items() if each and each.version in _OLDER]:
-            raise older_release(older, "replacing or cancelling a change of managers")
+        # Older releases neither keep abandoned managers nor notice that etcd was founded again.
+        check_hosts(context, Capability.REPLACING_CHANGES, reported_hosts(context, wanted))
     abandoned = tuple(dict.fromkeys((*cluster.abandoned_managers, *cluster.new_managers)))
     changed = msgspec.structs.replace(cluster, new_managers=wanted, abandoned_managers=abandoned)
     context.records.put(changed)
@@ -76,28 +72,6 @@ def note_step(context: PlanningContext, request: NoteManagerStep) -> None:
     if job is not None and job.state is JobState.RUNNING:
         message, hint = request.message[:TEXT_LENGTH_MAX], request.hint[:TEXT_LENGTH_MAX]
         context.records.put(msgspec.structs.replace(job, message=message, hint=hint))
-
-
-def _check_features(context: PlanningContext, wanted: tuple[NodeId, ...]) -> None:
-    """Raises ConflictError if a manager's release does not know a feature that is in use."""
-    reported = [node for node in wanted if context.node_status[node].report is not None]
-    volumes = context.records.volumes.values()
-    older = [node for node in reported if not context.node_status[node].knows_parity]
-    if older and has_parity_volumes(context):
-        raise older_release(older, "managing volumes with parity")
-    older = [node for node in reported if not context.node_status[node].knows_unzeroed_pools]
-    if older and any(each.pool and each.pool.unzeroed for each in volumes):
-        raise older_release(older, "managing this cluster's thin pools")
-    older = [node for node in reported if not context.node_status[node].knows_write_back]
-    if older and any(each.cached or each.cache is CacheMode.WRITE_BACK for each in volumes):
-        raise older_release(older, "managing write-back volumes")
-    check_new_managers(context, wanted)
-    check_key_managers(context, reported)
-    check_placement_managers(context, wanted)
-    if any(each.shared for each in volumes):
-        check_releases(context, wanted)
-    if context.records.the_cluster().sealing_key:
-        check_sealing(context, wanted)
 
 
 def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
@@ -115,7 +89,7 @@ def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId,
             hint="change the managers in two steps, keeping one of them in the first",
         )
     if len(wanted) > 1:
-        _check_releases(context)
+        check_cluster(context, Capability.SEVERAL_MANAGERS)
     offline = [node for node in wanted if not context.node_status[node].online]
     if 2 * len(offline) > len(wanted):
         raise _offline(offline[0])
@@ -134,17 +108,6 @@ def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId,
 
 def _offline(node: NodeId) -> ConflictError:
     return ConflictError(f"{node} is not online", hint=f"`vastskyctl node show {node}`")
-
-
-def _check_releases(context: PlanningContext) -> None:
-    """Raises ConflictError if a host's release supports only a single manager."""
-    for node in context.records.nodes:
-        report = context.node_status[node].report
-        if report is not None and report.can_manage is None:
-            raise ConflictError(
-                f"{node} runs an older vastskyd, which supports only a single manager",
-                hint=f"upgrade it: `vastskyd --version` on {node} shows the version",
-            )
 
 
 def _check(context: PlanningContext, node: NodeId) -> None:
@@ -174,7 +137,7 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     _set_roles(context, request.managers)
     names = ", ".join(request.managers)
     context.event(Severity.INFO, "managers-set", cluster.id, f"the managers are {names}")
-    if has_older_manager(context):
+    if hosts_without(context, Capability.AWAITING_HOSTS):  # they would never end the job
         for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
             end_change(context, job)
     if not managers:

@@ -1,23 +1,17 @@
 """Executes commands for nodes and for cluster-wide settings."""
 
-from collections.abc import Iterable
-
 import msgspec
 
 from vastskyd.manager.rules.node_removal import remove
-from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.model.api.requests import RemoveNode, SetCopiesApart, SetStorageTrust
 from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import Role, Severity
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 
 HEAD_ROLE_HINT = "`vastskyctl node list` shows the roles, which are assigned when a host joins"
-
-
-def unreachable_hint(node: NodeId) -> str:
-    return f"on {node}: `systemctl status vastskyd`, and `journalctl -u vastskyd` if it runs"
 
 
 def set_copies_apart(context: PlanningContext, request: SetCopiesApart) -> None:
@@ -34,23 +28,11 @@ def set_storage_trust(context: PlanningContext, request: SetStorageTrust) -> Non
     if request.trusted == (not cluster.sealing_key):
         return
     if not request.trusted:
-        check_sealing(context, context.records.nodes)
-        for node in (*cluster.managers, *cluster.new_managers):
-            if context.node_status[node].report is None:
-                raise ConflictError(
-                    f"manager {node} has not reported its release", hint=unreachable_hint(node)
-                )
+        check_cluster(context, Capability.SEALING, also=all_managers(context))
     key = "" if request.trusted else context.new_token(SECRET_DIGITS)
     context.records.put(msgspec.structs.replace(cluster, sealing_key=key))
     message = f"storage hosts may {'now' if request.trusted else 'no longer'} change the cluster"
     context.event(Severity.INFO, "trust-set", cluster.id, message)
-
-
-def check_sealing(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
-    """Raises ConflictError if a node would drop sealed settings, or as a manager their key."""
-    reports = ((node, context.node_status[node].report) for node in nodes)
-    if older := [node for node, report in reports if report and not report.sealing]:
-        raise older_release(older, "restricting storage hosts")
 
 
 def remove_node(context: PlanningContext, request: RemoveNode) -> None:

@@ -1,18 +1,15 @@
 """Handles requests for disk classes, local copies and rebalancing."""
 
-from collections.abc import Iterable
-
 import msgspec
 
-from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.rules.balance import MOVING_JOBS
 from vastskyd.manager.rules.move_planner import ESTIMATE_STEPS, NO_SPACE, MovePlanner
-from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.disk_classes import check_class, is_outside_class
 from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.new_segments import suitable
+from vastskyd.manager.state.support import all_managers, check_cluster, check_reported
 from vastskyd.model.api.requests import (
     Rebalance,
     SetDiskClass,
@@ -21,14 +18,15 @@ from vastskyd.model.api.requests import (
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.errors import ConflictError, NoSpaceError, UnreachableError
-from vastskyd.model.ids import NodeId, class_name
+from vastskyd.model.errors import ConflictError, NoSpaceError
+from vastskyd.model.ids import class_name
+from vastskyd.model.state.capabilities import Capability
 
 
 def set_disk_class(context: PlanningContext, request: SetDiskClass) -> None:
     disk, name = find_disk(context, request.disk), class_name(request.disk_class)
     if disk.disk_class != name:
-        _check_managers(context, "a disk class")
+        check_cluster(context, Capability.PLACEMENT, "a disk class")
         context.records.put(msgspec.structs.replace(disk, disk_class=name))
         context.event(Severity.INFO, "class-set", disk.id, f"{disk_name(disk)} has class {name}")
 
@@ -104,7 +102,7 @@ def _restart(context: PlanningContext, request: Rebalance | SetVolumeClass) -> N
 
 def check_volume_class(context: PlanningContext, volume: Volume) -> None:
     check_class(context, volume.disk_class)
-    _check_managers(context, "a disk class")
+    check_cluster(context, Capability.PLACEMENT, "a disk class")
 
 
 def check_local_copy(context: PlanningContext, volume: Volume) -> None:
@@ -113,42 +111,11 @@ def check_local_copy(context: PlanningContext, volume: Volume) -> None:
             f"layout {volume.layout} has no complete copy to keep on the head",
             hint="a local copy needs layout raid1 or mirror",
         )
-    _check_managers(context, "a local copy")
-
-
-def _check_managers(context: PlanningContext, what: str) -> None:
-    """An older manager would drop the settings."""
-    cluster = context.records.the_cluster()
-    if older := _older(context, (*cluster.managers, *cluster.new_managers)):
-        raise older_release(older, what)
+    check_cluster(context, Capability.PLACEMENT, "a local copy")
 
 
 def _check_job_managers(context: PlanningContext, what: str) -> None:
-    """An older manager cannot load these jobs, so the first one needs the word of all managers."""
-    _check_managers(context, what)
-    cluster = context.records.the_cluster()
-    for node in () if _has_jobs(context) else (*cluster.managers, *cluster.new_managers):
-        if context.node_status[node].report is None:
-            raise UnreachableError(
-                f"manager {node} is unreachable, and has not reported whether it supports {what}",
-                hint=unreachable_hint(node),
-            )
-
-
-def _has_jobs(context: PlanningContext) -> bool:
-    return any(job.kind in MOVING_JOBS for job in context.records.jobs.values())
-
-
-def check_placement_managers(context: PlanningContext, managers: Iterable[NodeId]) -> None:
-    """Raises ConflictError if one of the future managers is too old for the records."""
-    older, records = _older(context, managers), context.records
-    if older and (
-        _has_jobs(context)
-        or any(volume.disk_class or volume.local_copy for volume in records.volumes.values())
-    ):
-        raise older_release(older, "managing a cluster with classes, local copies or rebalancing")
-
-
-def _older(context: PlanningContext, nodes: Iterable[NodeId]) -> list[NodeId]:
-    statuses = {node: context.node_status[node] for node in nodes}
-    return [node for node, status in statuses.items() if status.report and not status.knows_classes]
+    """Checks that the managers can load these jobs. For the first one, all must have reported."""
+    check_cluster(context, Capability.PLACEMENT, what)
+    if not any(job.kind in MOVING_JOBS for job in context.records.jobs.values()):
+        check_reported(context, all_managers(context))

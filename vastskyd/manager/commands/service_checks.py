@@ -1,21 +1,18 @@
 """Validates the settings of a served volume, and checks that its heads can run its services."""
 
 import ipaddress
-from collections.abc import Iterable
 
 from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.commands.uses import check_not_shared_and_served
-from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.manager.state.support import check_cluster, check_hosts
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 
 _Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 _NETWORKS_SHOWN = 8
-_JOB_KINDS = (JobKind.SHARE, JobKind.STORE, JobKind.REVOKE, JobKind.DRAIN)
-_FEATURE = "serving a mounted volume"
 
 
 def check_service_heads(context: PlanningContext, volume: Volume) -> None:
@@ -26,7 +23,7 @@ def check_service_heads(context: PlanningContext, volume: Volume) -> None:
         return
     for head in _online_heads(context, volume):
         check_service_head(context, head, volume)
-    _check_release(context, context.records.the_cluster().managers)
+    check_cluster(context, Capability.MOUNTS)
 
 
 def _online_heads(context: PlanningContext, volume: Volume) -> list[NodeId]:
@@ -40,7 +37,7 @@ def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -
     """Raises ConflictError if the head cannot run the volume's services."""
     if volume.serving is None or volume.serving.mount is None:
         return
-    _check_release(context, [head])
+    check_hosts(context, Capability.MOUNTS, [head])
     check_key(context, volume, head)
     status = context.node_status[head]
     if packages := status.missing_packages(volume.serving):
@@ -71,24 +68,6 @@ def _check_network(context: PlanningContext, head: NodeId, volume: Volume) -> No
             hint="choose other heads, or an address and prefix length in one of its networks:"
             f" {', '.join(status.networks[:_NETWORKS_SHOWN])}",
         )
-
-
-def check_service_managers(context: PlanningContext, managers: Iterable[NodeId]) -> None:
-    """Raises ConflictError if one of the managers would drop the settings of mounted volumes, or
-    could not load the jobs of shares and object stores."""
-    records = context.records
-    if any(each.serving and each.serving.mount for each in records.volumes.values()) or any(
-        job.kind in _JOB_KINDS for job in records.jobs.values()
-    ):
-        _check_release(context, managers)
-
-
-def _check_release(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
-    statuses = {node: context.node_status[node] for node in nodes}
-    known = (node for node, each in statuses.items() if each.online or each.report is not None)
-    if older := [node for node in known if not statuses[node].knows_mounts]:
-        check_reported(context, older)
-        raise older_release(older, _FEATURE)
 
 
 def checked_address(context: PlanningContext, volume: Volume, text: str) -> str:

@@ -6,25 +6,24 @@ from typing import Any, Final
 import msgspec
 
 from vastskyd.manager.commands.caches import check_cache
-from vastskyd.manager.commands.copies import check_layout, check_raid456
+from vastskyd.manager.commands.copies import check_layout
 from vastskyd.manager.commands.growth import check_head_release
-from vastskyd.manager.commands.guest_disks import check_managers
 from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.placement import check_local_copy, check_volume_class
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.transports import check_volume_transport
 from vastskyd.manager.commands.uses import check_shared
-from vastskyd.manager.state.alignment import check_alignment
+from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.sector_sizes import differing_disks, sector_bytes
+from vastskyd.manager.state.support import check_heads, check_support
 from vastskyd.manager.state.volumes import (
     check_detached,
     check_name_free,
 )
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.labels import changed_labels
-from vastskyd.model.cluster.layouts import uses_parity
 from vastskyd.model.cluster.records import Role, Severity, Volume
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.errors import ConflictError, InvalidError
@@ -42,6 +41,7 @@ def check_volume(context: PlanningContext, volume: Volume, changed: Collection[s
     for name, check in _CHECKS:
         if name in changed and getattr(volume, name):
             check(context, volume)
+    check_support(context, volume)
 
 
 def _change(context: PlanningContext, volume: Volume, **values: Any) -> None:
@@ -143,10 +143,9 @@ def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[
 
 def _check_standby(context: PlanningContext, volume: Volume) -> None:
     heads = standby_heads(context, volume.standby)
-    if uses_parity(volume):
-        check_raid456(context, *heads)
+    cached = volume.cached or may_cache(volume)  # a rule has yet to set this for a new volume
+    check_heads(context, msgspec.structs.replace(volume, cached=cached), heads)
     check_key(context, volume, *heads)
-    check_alignment(context, volume, heads)
     for head in heads:
         if context.node_status[head].online:
             check_service_head(context, head, volume)
@@ -171,8 +170,6 @@ _CHECKS: Final[tuple[tuple[str, Callable[[PlanningContext, Volume], None]], ...]
     ("shared", check_shared),
     ("cache", check_cache),
     ("for_guest", check_guest_sectors),
-    ("for_guest", check_managers),
-    ("labels", check_managers),
 )
 
 SETTERS: Final[Mapping[type[Record], Callable[[PlanningContext, Any], None]]] = {

@@ -13,12 +13,12 @@ from vastskyd.manager.rules.pools import (
     with_step,
     without_device,
 )
-from vastskyd.manager.rules.releases import check_pools
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import find_snapshot, free_name, time_name
+from vastskyd.manager.state.support import check_cluster
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached
 from vastskyd.model.api.requests import (
     AttachSnapshot,
@@ -46,6 +46,7 @@ from vastskyd.model.errors import (
     NotFoundError,
 )
 from vastskyd.model.ids import snapshot_content, snapshot_name
+from vastskyd.model.state.capabilities import Capability
 
 EVERY_MIN_S = 60.0
 # Deletions are not counted; there is at most one per snapshot.
@@ -107,7 +108,7 @@ def ensure_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]
     if volume.growing:
         raise ConflictError(f"volume {volume.name} is growing", hint=WAIT_HINT)
     check_created(volume)
-    check_pools(context, "a snapshot")
+    check_cluster(context, Capability.POOLS, "a snapshot")
     return with_pool(context, volume)
 
 

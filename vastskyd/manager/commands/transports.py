@@ -2,12 +2,13 @@
 
 import msgspec
 
-from vastskyd.manager.rules.releases import check_reported
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.sector_sizes import differing_disks, sector_bytes
+from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetClusterTransport
-from vastskyd.model.cluster.records import Encryption, Node, Role, Severity, Transport, Volume
+from vastskyd.model.cluster.records import Encryption, Node, Severity, Transport, Volume
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.state.capabilities import FOR_TRANSPORT
 
 # How to add each transport to a head that lacks it.
 _MISSING = {
@@ -41,23 +42,8 @@ def check_transport(context: PlanningContext, transport: Transport) -> None:
                 "encrypted, for example by WireGuard"
             ),
         )
-    older = [
-        node.id
-        for node in context.records.nodes.values()
-        if Role.STORAGE in node.roles
-        and context.node_status[node.id].online
-        and not context.node_status[node.id].serves(transport)
-    ]
-    if older:
-        check_reported(context, older)
-        raise ConflictError(
-            f"{', '.join(sorted(older))} cannot export disks over {transport.label}: an older "
-            "vastskyd runs there",
-            hint=(
-                "upgrade vastskyd there first: `vastskyctl status` lists the releases. If it has "
-                "just started, try again in a moment"
-            ),
-        )
+    if capability := FOR_TRANSPORT.get(transport):
+        check_cluster(context, capability)
 
 
 def check_volume_transport(context: PlanningContext, volume: Volume) -> None:

@@ -1,40 +1,25 @@
 """Executes the requests that concern shared volumes."""
 
-from collections.abc import Iterable
-
 import msgspec
 
 from vastskyd.manager.rules.hand_over_checks import can_take_over
-from vastskyd.manager.rules.managers import managers_of
-from vastskyd.manager.rules.releases import check_reported, older_release
 from vastskyd.manager.rules.uses import end_attach_jobs, withdraw_use
-from vastskyd.manager.state.alignment import check_alignment
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import check_cluster
 from vastskyd.manager.state.uses import live_uses, use_on, with_state, with_use
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity, Volume
 from vastskyd.model.cluster.uses import USERS_MAX, UseState
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
-
-FEATURE = "sharing a volume"
+from vastskyd.model.state.capabilities import Capability
 
 
 def check_shared(context: PlanningContext, volume: Volume) -> None:
     """Raises ConflictError if the volume cannot be shared. An older manager would revoke its uses,
     and an older storage host would not record them for a rebuild of the database."""
     check_not_shared_and_served(volume)
-    online = (node for node in context.records.nodes if context.node_status[node].online)
-    check_releases(context, {*online, *managers_of(context.records.the_cluster())})
-    check_alignment(context, volume, volume.standby)
-
-
-def check_releases(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
-    statuses = {node: context.node_status[node] for node in sorted(nodes)}
-    known = (node for node, each in statuses.items() if each.online or each.report is not None)
-    if older := [node for node in known if not statuses[node].knows_sharing]:
-        check_reported(context, older)
-        raise older_release(older, FEATURE)
+    check_cluster(context, Capability.SHARED_VOLUMES)
 
 
 def check_not_shared_and_served(volume: Volume) -> None:

@@ -5,14 +5,12 @@ Each function validates the request and changes the records. The rules and the n
 
 import msgspec
 
-from vastskyd.manager.commands.copies import check_raid456
 from vastskyd.manager.commands.keys import check_key, key_for_new_volume
-from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
+from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.settings import check_volume
 from vastskyd.manager.commands.transports import check_head
 from vastskyd.manager.commands.uses import (
-    FEATURE,
     add_user,
     move_head,
     not_shared,
@@ -22,10 +20,8 @@ from vastskyd.manager.rules.attachment import attach_on, detach, is_interrupted,
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones, delete_detached
 from vastskyd.manager.rules.detached_repair import attach_for_use
 from vastskyd.manager.rules.pools import new_pool
-from vastskyd.manager.rules.releases import check_pools, check_reported, older_release
 from vastskyd.manager.rules.scrub import begin_scrub
 from vastskyd.manager.rules.uses import end_attach_jobs
-from vastskyd.manager.state.alignment import check_alignment
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.geometry import wanted_geometry
@@ -33,7 +29,9 @@ from vastskyd.manager.state.guest_disks import check_guest_size, rounded_size
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.new_segments import place_new, place_widest
+from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.services import how_to_detach
+from vastskyd.manager.state.support import check_cluster, check_heads, check_reported
 from vastskyd.manager.state.uses import live_uses, with_first_use
 from vastskyd.manager.state.volumes import (
     add_volume,
@@ -54,7 +52,7 @@ from vastskyd.model.api.requests import (
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.labels import changed_labels
-from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check, uses_parity
+from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check
 from vastskyd.model.cluster.records import (
     VOLUME_FIELDS,
     Attachment,
@@ -70,6 +68,7 @@ from vastskyd.model.errors import (
     UnreachableError,
 )
 from vastskyd.model.ids import NodeId, volume_name
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import SECTOR_BYTES
 
 
@@ -106,7 +105,7 @@ def _requested_volume(context: PlanningContext, request: CreateVolume) -> Volume
         auto_legs=request.auto_legs,
     )
     if request.thin:
-        check_pools(context, "a thin volume")
+        check_cluster(context, Capability.POOLS, "a thin volume")
     key_id = key_for_new_volume(context) if request.encrypt else ""
     size_bytes = request.size_bytes + header_bytes(key_id)
     options = msgspec.structs.asdict(request)
@@ -224,24 +223,10 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
         raise ConflictError(f"node {head.id} does not have the head role", hint=HEAD_ROLE_HINT)
     if not context.node_status[head.id].online:
         raise UnreachableError(f"node {head.id} is unreachable", hint=unreachable_hint(head.id))
-    status = context.node_status[head.id]
-    if uses_parity(volume):
-        check_raid456(context, head.id)
+    check_heads(context, volume, [head.id])
     check_key(context, volume, head.id)
     if needs_alignment_check(volume):
         check_reported(context, [head.id])
-    check_alignment(context, volume, [head.id])
-    if status.report is not None and not status.knows_pool_of(volume):
-        raise older_release([head.id], f"the thin pool of volume {volume.name}")
-    if status.report is not None and volume.needs_guest_support() and not status.knows_guest_disks:
-        raise older_release([head.id], "a guest disk")
-    if status.report is not None and volume.shared and not status.knows_sharing:
-        raise older_release([head.id], FEATURE)
-    if status.report is not None and volume.cached and not status.knows_write_back:
-        raise older_release([head.id], "write-back")
-    if status.report is not None and not status.knows_layouts_of(volume):
-        is_parity = volume.journals and status.knows(volume.layout)
-        raise older_release([head.id], "parity" if is_parity else f"layout {volume.layout}")
     check_head(context, head, volume)
     check_service_head(context, head.id, volume)
 

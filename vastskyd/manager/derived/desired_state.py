@@ -38,6 +38,7 @@ from vastskyd.model.cluster.volume_settings import settings_of
 from vastskyd.model.device_names import export_name
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.segment_layout import GUARD_BYTES
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.desired_state import (
     CandidateMessage,
     CloneExtentSpec,
@@ -331,7 +332,9 @@ def _serving(context: PlanningContext, head: Node, volume: Volume) -> Serving | 
     """Omits a mount for a head of an older release, which would take it for an iSCSI export. A head
     that has not reported yet gets it, so that a new manager stops no service."""
     status = context.node_status[head.id]
-    return None if status.fresh and not status.can_mount(volume) else volume.serving
+    is_mount = volume.serving is not None and volume.serving.mount is not None
+    is_older = status.fresh and not status.has(Capability.MOUNTS)
+    return None if is_mount and is_older else volume.serving
 
 
 def _snapshot_spec(snapshot: Snapshot) -> SnapshotSpec:

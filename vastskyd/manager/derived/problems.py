@@ -35,6 +35,7 @@ from vastskyd.model.cluster.records import (
     Severity,
     Volume,
 )
+from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT
 from vastskyd.model.times import format_duration
 
 UNREACHABLE_NOTICE_S = 3.0
@@ -166,8 +167,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
             yield problem("key-missing", message, load_hint(node.id))
         if names := alignment.volumes_at_risk(context, node.id):
             more = f" and {len(names) - 1} more" if names[1:] else ""
-            message = f": its kernel {alignment.FAULT}, which can hang volume {names[0]}{more}"
-            yield problem("kernel-unsafe", message, f"use other heads, or {alignment.HINT}")
+            message = f": its kernel {ALIGNMENT_FAULT}, which can hang volume {names[0]}{more}"
+            yield problem("kernel-unsafe", message, f"use other heads, or {ALIGNMENT_HINT}")
 
 
 def rebuild_start_s(context: PlanningContext, node: Node) -> float:

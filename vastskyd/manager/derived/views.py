@@ -83,6 +83,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.disk_selection import kernel_path
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import JobId, NodeId
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import CandidateStatus
 from vastskyd.model.units import align_up, format_size
 
@@ -231,7 +232,7 @@ def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
         free_bytes=space.free_bytes,
         allowed_units=node_status.report.head.allowed_units if node_status.report else (),
         key_ids=node_status.key_ids,
-        kernel_fault=alignment.NOTE if node_status.lacks_alignment_check else "",
+        kernel_fault="" if node_status.has(Capability.ALIGNMENT) else alignment.NOTE,
     )
 
 

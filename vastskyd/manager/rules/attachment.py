@@ -19,11 +19,11 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.device_names import LONG_EXPORT_KEY_DIGITS
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import VolumeCondition
 from vastskyd.model.times import format_duration
 
 _EXPORT_KEY_DIGITS = 32
-_WITHOUT_SECRET_NQN = ("", "0.3.0")
 
 
 def attach_on(
@@ -79,8 +79,7 @@ def begin_attachment(
 
 
 def _key_digits(context: PlanningContext, volume: Volume, head: NodeId) -> int:
-    report = context.node_status[head].report
-    is_recent = report is not None and report.version not in _WITHOUT_SECRET_NQN
+    is_recent = context.node_status[head].has(Capability.SECRET_NQN)
     uses_nqn = volume.transport is Transport.NVME
     return LONG_EXPORT_KEY_DIGITS if uses_nqn and is_recent else _EXPORT_KEY_DIGITS
 

@@ -32,6 +32,7 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.node_status import volume_error
+from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices, knows_refusals
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.parity import is_journal
@@ -41,6 +42,7 @@ from vastskyd.model.cluster.records import (
     AttachmentState,
     Leg,
     LegState,
+    Role,
     Segment,
     Severity,
     Volume,
@@ -58,6 +60,7 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, NodeId, VolumeId
 from vastskyd.model.revisions import revision_after_rebuild
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.quorum import (
     has_all_writes,
     recovery_candidates,
@@ -194,13 +197,15 @@ def _only_suspect_legs(context: PlanningContext, volume: Volume, attachment: Att
 
 def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
     """Lets the new head assemble the volume once the old one is fenced."""
-    if not context.node_status[attachment.head].knows_layouts_of(volume):
-        why = f"{attachment.head} has not reported that it supports layout {volume.layout}"
-        _fail_late_attach(context, volume, attachment, why)
-        return
-    if not (attachment.mending or context.node_status[attachment.head].can_mount(volume)):
-        why = f"{attachment.head} has not reported that it can serve a mounted volume"
-        _fail_late_attach(context, volume, attachment, why)
+    head = context.node_status[attachment.head]
+    # A head that rebooted into a kernel without the alignment check keeps its volumes.
+    lacking = head.lacks_for(volume, Role.HEAD, repair=True)
+    if volume.serving and volume.serving.mount and not attachment.mending:
+        lacking = lacking if head.has(Capability.MOUNTS) else Capability.MOUNTS
+    if lacking:
+        why = f"{attachment.head} has not reported that it supports {lacking.row.label}"
+        cause = None if head.report is None else unsupported(lacking, [attachment.head])
+        _fail_late_attach(context, volume, attachment, cause.message if cause else why, cause=cause)
         return
     if attachment.forced:
         if _in_sync_hosts(context, volume).intersection(awaited_hosts(context)):

@@ -1,6 +1,5 @@
 """Ends the job of a change of managers, and describes its progress."""
 
-from vastskyd import __version__
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.waiting import waiting_for_nodes
@@ -28,13 +27,6 @@ def finish_manager_changes(context: PlanningContext) -> None:
 def end_change(context: PlanningContext, job: Job) -> None:
     managers = managers_of(context.records.the_cluster())
     context.end_job(job, f"the managers are {', '.join(managers)}")
-
-
-def has_older_manager(context: PlanningContext) -> bool:
-    """Returns whether a manager may run release 0.3.0, which lacks finish_manager_changes."""
-    cluster = context.records.the_cluster()
-    reports = (context.node_status[node].report for node in cluster.managers)
-    return any(report is not None and report.version != __version__ for report in reports)
 
 
 def _reconnecting(context: PlanningContext) -> list[NodeId]:

@@ -3,14 +3,15 @@
 import msgspec
 
 from vastskyd.manager.rules.pools import with_pool, with_snapshot, without_device
-from vastskyd.manager.rules.releases import check_pools
 from vastskyd.manager.state.clones import source_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import time_name
+from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, Snapshot, SnapshotSchedule
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
+from vastskyd.model.state.capabilities import Capability
 
 
 def make_due_snapshots(context: PlanningContext) -> None:
@@ -54,7 +55,7 @@ def _with_due_snapshot(
         raise ConflictError(f"it is still being copied from volume {source.name}")
     pool = volume.pool
     if pool is None:
-        check_pools(context, "a snapshot")
+        check_cluster(context, Capability.POOLS, "a snapshot")
         if volume.growing:
             raise ConflictError("its first snapshot has to wait until it has grown")
         volume, pool = with_pool(context, volume)

@@ -8,19 +8,6 @@ from vastskyd.model.state.crypt_state import CryptSpec
 from vastskyd.model.units import SECTOR_BYTES
 
 
-def older_nodes(context: PlanningContext) -> list[NodeId]:
-    """Returns the online nodes and the managers that are not known to support encrypted volumes.
-    An older one would drop the key's id from the records or from its disks."""
-    cluster = context.records.the_cluster()
-    managers = {*cluster.managers, *cluster.new_managers}
-    statuses = ((node, context.node_status[node]) for node in context.records.nodes)
-    return [
-        node
-        for node, status in statuses
-        if not status.knows_encryption and (status.online or (node in managers and status.seen))
-    ]
-
-
 def crypt_spec(volume: Volume) -> CryptSpec | None:
     """A restore writes ciphertext, and the header with it."""
     if not volume.key_id or volume.restoring:

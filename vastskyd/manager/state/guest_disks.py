@@ -4,11 +4,7 @@ A guest disk has exactly its requested size, while its segments cover whole MiB.
 written, so it reads as zeros when the volume grows.
 """
 
-from collections.abc import Iterable
-
-from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.errors import InvalidError
-from vastskyd.model.ids import NodeId
 from vastskyd.model.units import KIB, SECTOR_BYTES, align_up, format_size
 
 GUEST_DISK_MIN_BYTES = 64 * KIB
@@ -27,13 +23,3 @@ def check_guest_size(size_bytes: int) -> None:
             f"{format_size(size_bytes)} is too small for a guest disk",
             hint=f"ask for {format_size(GUEST_DISK_MIN_BYTES)} or more",
         )
-
-
-def older_managers(context: PlanningContext, nodes: Iterable[NodeId] | None = None) -> list[NodeId]:
-    """Returns the managers, or those of `nodes`, that are known to run a release which drops
-    labels, the guest setting and queued growth from a volume's record."""
-    if nodes is None:
-        cluster = context.records.the_cluster()
-        nodes = (*cluster.managers, *cluster.new_managers)
-    statuses = ((node, context.node_status[node]) for node in dict.fromkeys(nodes))
-    return [node for node, status in statuses if status.report and not status.knows_guest_disks]

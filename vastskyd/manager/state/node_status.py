@@ -8,22 +8,22 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
-from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, needs_alignment_check, uses_parity
+from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
     Extent,
-    Layout,
     Leg,
     LegState,
+    Role,
     Transport,
     Volume,
 )
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.state.capabilities import UNREPORTED, Capability, missing_from
 from vastskyd.model.state.reported_state import (
-    ALIGNMENT_CHECK,
     DiskStatus,
     ExtentCondition,
     ExtentStatus,
@@ -68,6 +68,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     connected_s: float | None = None
     reached_by: NodeId | None = None
     report: NodeReportedState | None = None
+    lacks: tuple[Capability, ...] = UNREPORTED
     sent_revision: int = 0
     session_revision: int = 0
     disks: dict[DiskId, DiskStatus] = {}
@@ -88,6 +89,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
                 head=msgspec.structs.replace(head, volumes=(), uses=()),
             ),
             seen=True,
+            lacks=missing_from(report),
             uses={(status.volume, status.number): status for status in head.uses},
             disks={status.id: status for status in storage.disks},
             extents={status.id: status for status in storage.extents}
@@ -98,25 +100,33 @@ class NodeStatus(msgspec.Struct, frozen=True):
             else shared.of_volumes(head.volumes),
         )
 
+    def has(self, capability: Capability) -> bool:
+        return capability not in self.lacks
+
+    def lacks_for(self, volume: Volume, role: Role, *, repair: bool = False) -> Capability | None:
+        """Returns the first capability that the node lacks for this role in the volume."""
+        for capability in self.lacks:
+            row = capability.row
+            if role in row.roles and (row.for_repair or not repair) and row.volumes(volume):
+                return capability
+        return None
+
     def can_use(self, volume: Volume) -> bool:
-        """Returns whether a head with this status supports the volume's layout and transport."""
+        """Returns whether a head with this status can repair or back up the volume."""
         by = (Transport.NBD,) if self.report is None else self.report.transports
-        if volume.pool and volume.pool.clones and self.endangers(volume):
+        is_exported = volume.pool and volume.pool.clones  # by QEMU, see alignment.py
+        if is_exported and not self.has(Capability.ALIGNMENT) and needs_alignment_check(volume):
             return False
-        return self.knows_layouts_of(volume) and volume.transport in by
+        return not self.lacks_for(volume, Role.HEAD, repair=True) and volume.transport in by
 
     def can_serve(self, volume: Volume) -> bool:
         """Returns whether a head with this status can use the volume and run its services."""
         serving = volume.serving
-        if not self.has_key_of(volume) or self.endangers(volume):
+        if not self.has_key_of(volume) or self.lacks_for(volume, Role.HEAD):
             return False
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
             return False
-        return self.can_use(volume) and self.can_mount(volume) and not self.lacks_network(serving)
-
-    def can_mount(self, volume: Volume) -> bool:
-        """Returns False if the volume is served as a mount, which the node's release cannot do."""
-        return volume.serving is None or volume.serving.mount is None or self.knows_mounts
+        return self.can_use(volume) and not self.lacks_network(serving)
 
     @property
     def networks(self) -> tuple[str, ...]:
@@ -138,104 +148,12 @@ class NodeStatus(msgspec.Struct, frozen=True):
         allowed = () if self.report is None else self.report.head.allowed_units
         return [unit for unit in serving.units if unit not in allowed]
 
-    def knows_layouts_of(self, volume: Volume) -> bool:
-        """Returns whether a head with this status can run each of the volume's segments.
-
-        Releases that support layout mirror also support layout changes.
-        """
-        changing = any(segment.layout or segment.change for segment in volume.segments)
-        if uses_parity(volume) and (self.lacks_raid456 or not self.knows_parity):
-            return False
-        if not self.knows_pool_of(volume):
-            return False
-        if volume.pool is not None and volume.pool.thin_clones and not self.knows_thin_clones:
-            return False
-        if volume.needs_guest_support() and not self.knows_guest_disks:
-            return False
-        if volume.shared and not self.knows_sharing:
-            return False
-        if volume.key_id and not self.knows_encryption:
-            return False
-        if volume.cached and not self.knows_write_back:
-            return False
-        return self.knows(volume.layout) and (not changing or self.knows(Layout.MIRROR))
-
-    def knows(self, layout: Layout) -> bool:
-        """Returns whether the node's release supports this layout.
-
-        Until the node has reported, an older release is assumed.
-        """
-        return layout in (BASIC_LAYOUTS if self.report is None else self.report.layouts)
-
-    @property
-    def knows_parity(self) -> bool:
-        return self.knows(Layout.RAID5)
-
-    @property
-    def lacks_raid456(self) -> bool:
-        """Whether the head's kernel cannot run arrays with parity. Storage hosts need none."""
-        return self.report is not None and self.report.head.lacks_parity
-
-    @property
-    def lacks_alignment_check(self) -> bool:
-        return self.report is not None and ALIGNMENT_CHECK in self.report.head.kernel_lacks
-
-    def endangers(self, volume: Volume) -> bool:
-        """Returns whether a program on this head could hang the volume (alignment.py)."""
-        return self.lacks_alignment_check and needs_alignment_check(volume)
-
-    @property
-    def knows_pools(self) -> bool:
-        """Whether the node's release supports thin pools, as a head and as a storage host."""
-        return self.report is not None and self.report.pools
-
-    @property
-    def knows_unzeroed_pools(self) -> bool:
-        return self.report is not None and self.report.unzeroed_pools
-
-    @property
-    def knows_guest_disks(self) -> bool:
-        return self.report is not None and self.report.guest_disks
-
-    def knows_pool_of(self, volume: Volume) -> bool:
-        if volume.pool is None:
-            return True
-        return self.knows_unzeroed_pools if volume.pool.unzeroed else self.knows_pools
-
-    @property
-    def knows_classes(self) -> bool:
-        return self.report is not None and self.report.disk_classes
-
-    @property
-    def knows_thin_clones(self) -> bool:
-        return self.report is not None and self.report.thin_clones
-
-    @property
-    def knows_write_back(self) -> bool:
-        return self.report is not None and self.report.write_back
-
-    @property
-    def knows_sharing(self) -> bool:
-        return self.report is not None and self.report.shared_volumes
-
-    @property
-    def knows_encryption(self) -> bool:
-        return self.report is not None and self.report.key_ids is not None
-
     @property
     def key_ids(self) -> tuple[str, ...]:
         return () if self.report is None else self.report.key_ids or ()
 
     def has_key_of(self, volume: Volume) -> bool:
         return not volume.key_id or volume.key_id in self.key_ids
-
-    @property
-    def knows_mounts(self) -> bool:
-        return self.report is not None and self.report.mounts
-
-    def serves(self, transport: Transport) -> bool:
-        """Returns whether the node's release can export legs over the transport."""
-        return transport in ((Transport.NBD,) if self.report is None else self.report.targets)
 
     @property
     def fresh(self) -> bool:
@@ -359,6 +277,10 @@ class NodeStatuses(dict[NodeId, NodeStatus]):
 
     def extent(self, node: NodeId, extent: ExtentId) -> ExtentStatus | None:
         return self[node].extents.get(extent)
+
+
+def unreachable_hint(node: NodeId) -> str:
+    return f"on {node}: `systemctl status vastskyd`, and `journalctl -u vastskyd` if it runs"
 
 
 def host_error(

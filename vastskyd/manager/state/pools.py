@@ -29,6 +29,7 @@ from vastskyd.model.cluster.pools import (
 from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.units import GIB, MIB, TIB, align_down, align_up, format_size
 
@@ -239,16 +240,6 @@ def check_pool_created(volume: Volume) -> None:
         )
 
 
-def older_hosts(context: PlanningContext) -> list[NodeId]:
-    """Returns the online hosts whose release has no pools. Any of them may get a leg."""
-    status = context.node_status
-    return [
-        node
-        for node in sorted(context.records.nodes)
-        if status[node].online and not status[node].knows_pools
-    ]
-
-
 def empty_pool(context: PlanningContext, size_bytes: int, needed: Iterable[NodeId | None]) -> Pool:
     """Returns the record of a new pool for a volume of this size, in the best format that the
     hosts support. `needed` is as for `supports_unzeroed`."""
@@ -276,7 +267,7 @@ def supports_unzeroed(context: PlanningContext, needed: Iterable[NodeId | None])
     required = {*needed, *context.records.the_cluster().managers}
     statuses = ((node, context.node_status[node]) for node in context.records.nodes)
     return all(
-        status.knows_unzeroed_pools
+        status.has(Capability.UNZEROED_POOLS)
         for node, status in statuses
         if status.online or status.report is not None or node in required
     )

@@ -25,6 +25,7 @@ from vastskyd.model.cluster.records import (
     Disk,
     DiskState,
     FailureDomain,
+    Role,
     Segment,
     Transport,
     Volume,
@@ -165,12 +166,7 @@ def allowed_sizes(context: PlanningContext, volume: Volume) -> list[int]:
 def can_hold(context: PlanningContext, space: FreeSpace, volume: Volume) -> bool:
     if not space.location.is_in(volume.disk_class):
         return False
-    status = context.node_status[space.location.node]
-    if volume.key_id and not status.knows_encryption:
-        return False
-    pools = status.knows_pool_of(volume)
-    parity = not volume.journals or status.knows_parity
-    return pools and parity and status.knows(volume.layout) and status.serves(volume.transport)
+    return not context.node_status[space.location.node].lacks_for(volume, Role.STORAGE)
 
 
 def class_choices(volume: Volume) -> tuple[Volume, ...]:

@@ -4,6 +4,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import ServiceReport
 
 
@@ -20,7 +21,7 @@ def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
     if volume.serving is None or attachment is None or _is_leaving(attachment):
         return ServiceState.STOPPED
     head = context.node_status[attachment.head]
-    if not head.online or not head.knows_mounts:
+    if not head.online or not head.has(Capability.MOUNTS):
         return ServiceState.UNKNOWN
     report = service_report(context, volume) or ServiceReport()
     if report.withdrawn:
@@ -51,7 +52,8 @@ def mount_problem(context: PlanningContext, volume: Volume) -> str:
     if volume.serving is None or volume.serving.mount is None or volume.attachment is None:
         return ""
     head = context.node_status[volume.attachment.head]
-    if head.online and head.fresh and not head.knows_mounts and not volume.attachment.mending:
+    is_older = head.online and head.fresh and not head.has(Capability.MOUNTS)
+    if is_older and not volume.attachment.mending:
         return "an older vastskyd runs there"
     return (service_report(context, volume) or ServiceReport()).problem
 

@@ -362,7 +362,7 @@ class NodeReportedState(SparseRecord):
         "backups": 2,
         "knows_backups": 2,
         "shared_volumes": 2,
-        "sealing": 3,
+        "capabilities": 3,
         "write_back": 2,
         "first_generation": 3,
     }
@@ -382,6 +382,8 @@ class NodeReportedState(SparseRecord):
     """Descriptions of the node's own current problems."""
     version: str = ""
     """The version of vastskyd."""
+    capabilities: tuple[str, ...] = ()
+    """The names of what its release supports (capabilities.py). Add no more flags below."""
     first_generation: int | None = None
     """The manager generation of the first desired state that this daemon received."""
     transports: tuple[str, ...] = (Transport.NBD,)
@@ -412,7 +414,5 @@ class NodeReportedState(SparseRecord):
     """Whether the node's release supports backups, as a head and as a manager."""
     shared_volumes: bool = False
     """Whether the node's release supports shared volumes, in all roles."""
-    sealing: bool = False
-    """Whether the node's release stores sealed settings, and can restrict storage hosts."""
     write_back: bool = False
     """Whether the node's release supports write-back caching."""

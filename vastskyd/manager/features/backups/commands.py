@@ -5,14 +5,13 @@ from datetime import time
 
 import msgspec
 
-from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT, unreachable_hint
+from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.snapshots import check_space
 from vastskyd.manager.features.backups.snapshots import no_base, older_head, start_backup
 from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
     find_target,
-    knows_backups,
     names_of,
     namesakes,
     plan_of,
@@ -24,9 +23,10 @@ from vastskyd.manager.features.backups.state import (
     volumes_with_plans,
 )
 from vastskyd.manager.features.backups.times import DAY_S, find_zone, first_time_s, next_time_s
-from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_ids import new_volume_id
+from vastskyd.manager.state.node_status import unreachable_hint
+from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.backup_access import check_access
@@ -51,6 +51,7 @@ from vastskyd.model.errors import (
     UnreachableError,
 )
 from vastskyd.model.ids import NodeId, VolumeId, volume_name
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.times import format_duration
 
 TARGETS_MAX = 64
@@ -93,7 +94,7 @@ def add_target(context: PlanningContext, request: requests.AddBackupTarget) -> J
     if name in opening or len(opening) >= _OPENING_MAX:
         raise BusyError(f"backup target {', '.join(opening)} is being added", hint=_WAIT)
     if not targets:
-        _check_managers(context)
+        check_cluster(context, Capability.BACKUPS, also=all_managers(context))
     # A new catalog in a known folder would be on the disk of a head that has not mounted it.
     known = targets[name].access.url if name in targets else ""
     existing = known.startswith("/") and _normalized(known) == _normalized(access.url)
@@ -113,19 +114,6 @@ def _check_folder(url: str) -> None:
                 f"a backup target cannot be below {folder}",
                 hint="use a folder below /mnt or /srv that is mounted from another machine",
             )
-
-
-def _check_managers(context: PlanningContext) -> None:
-    """An older manager cannot load records of backups, so it could not take over."""
-    cluster = context.records.the_cluster()
-    for node in (*cluster.managers, *cluster.new_managers):
-        if context.node_status[node].report is None:
-            raise UnreachableError(
-                f"manager {node} has not reported whether its release supports backups",
-                hint=unreachable_hint(node),
-            )
-        if not knows_backups(context, node):
-            raise older_release([node], "a backup target")
 
 
 def _opening_head(context: PlanningContext, request: requests.AddBackupTarget) -> NodeId:

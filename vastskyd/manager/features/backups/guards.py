@@ -1,8 +1,8 @@
 """Refuses the requests that would disturb a backup or a restore."""
 
-from vastskyd.manager.features.backups.state import JOB_KINDS, knows_backups, tasks_of
-from vastskyd.manager.rules.releases import older_release
+from vastskyd.manager.features.backups.state import tasks_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import check_hosts, reported_hosts
 from vastskyd.model.api.requests import (
     ChangeRequest,
     SetManagers,
@@ -11,12 +11,13 @@ from vastskyd.model.api.requests import (
 from vastskyd.model.cluster.backups import Operation
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import BusyError, ConflictError
-from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.capabilities import Capability
 
 
 def check_backups(context: PlanningContext, request: ChangeRequest) -> None:
-    if isinstance(request, SetManagers):
-        _check_managers(context, request.managers)
+    if isinstance(request, SetManagers) and context.records.backup_targets:
+        check_hosts(context, Capability.BACKUPS, reported_hosts(context, request.managers))
     text = "" if isinstance(request, VerifyBackups) else getattr(request, "volume", "")
     volume = context.records.volumes.get(VolumeId(text)) or context.records.volume_named(text)
     if volume is not None and volume.restoring:
@@ -44,12 +45,3 @@ def check_not_backed_up(context: PlanningContext, volume: Volume) -> None:
                 f"volume {volume.name} is being backed up to {task.work.target}",
                 hint=f"wait for it with `vastskyctl job wait {task.id}`, or cancel it",
             )
-
-
-def _check_managers(context: PlanningContext, managers: tuple[NodeId, ...]) -> None:
-    """An older manager cannot load the records of targets and of their jobs."""
-    records = context.records
-    older = [n for n in managers if context.node_status[n].report and not knows_backups(context, n)]
-    kinds = set(JOB_KINDS.values())
-    if older and (records.backup_targets or any(j.kind in kinds for j in records.jobs.values())):
-        raise older_release(older, "managing a cluster with backups")

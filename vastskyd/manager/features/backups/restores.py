@@ -11,16 +11,19 @@ from vastskyd.manager.rules.attachment import begin_detach, fence_dead_head
 from vastskyd.manager.rules.copy_changes import described
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.pools import new_pool
-from vastskyd.manager.rules.releases import check_reported
 from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.encryption import older_nodes
 from vastskyd.manager.state.geometry import count_domains, substitutes
 from vastskyd.manager.state.guest_disks import rounded_size
 from vastskyd.manager.state.new_segments import place_widest
 from vastskyd.manager.state.placement import PlacementPolicy
-from vastskyd.manager.state.pools import older_hosts
 from vastskyd.manager.state.sector_sizes import common_sector_bytes
+from vastskyd.manager.state.support import (
+    check_reported,
+    hosts_without,
+    reported_hosts,
+    unsupported,
+)
 from vastskyd.manager.state.volumes import add_volume, check_name_free, new_volume
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
 from vastskyd.model.cluster.jobs import JobKind
@@ -37,6 +40,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import ConflictError, FailedError, NoSpaceError
 from vastskyd.model.state.backup_state import FoundBackup
+from vastskyd.model.state.capabilities import FOR_LAYOUT, Capability
 from vastskyd.model.units import SECTOR_BYTES
 
 _DETACH_TIMEOUT_S = 60.0
@@ -50,15 +54,12 @@ def create_restored_volume(
         raise FailedError("the head has not reported the volume of the backup")
     name = task.work.volume.name
     check_name_free(context, name)
-    older = [node for node in older_nodes(context) if context.node_status[node].report]
+    older = reported_hosts(context, hosts_without(context, Capability.ENCRYPTION))
     if original.key_id and older:
-        raise ConflictError(
-            f"the backup is of an encrypted volume, which {', '.join(older)} cannot have",
-            hint="upgrade vastskyd there: `vastskyctl status` lists the releases",
-        )
+        raise unsupported(Capability.ENCRYPTION, older, "restoring an encrypted volume")
     _check_reports(context, original)
     copies, layout = _geometry(context, original, task)
-    thin = original.thin and not older_hosts(context)
+    thin = original.thin and not hosts_without(context, Capability.POOLS)
     pool = new_pool(context, original.size_bytes, ()) if thin else None
     policy = placement_policy(context, copies, layout, key_id=original.key_id)
     if original.for_guest:
@@ -98,8 +99,7 @@ def _check_reports(context: PlanningContext, original: BackedUpVolume) -> None:
     connected host has not reported its features."""
     needs_features = original.thin or original.layout not in ("", *BASIC_LAYOUTS)
     statuses = sorted(context.node_status.items()) if needs_features else []
-    if silent := [node for node, status in statuses if status.online and status.report is None]:
-        check_reported(context, silent)
+    check_reported(context, (node for node, status in statuses if status.online))
 
 
 def _for_guest(
@@ -122,11 +122,10 @@ def _geometry(
     copies. Parity adapts to the number of hosts, so that a smaller cluster can restore it."""
     copies = task.copies
     layout = next((each for each in Layout if each == original.layout), DEFAULT_LAYOUT)
-    statuses = [context.node_status[node] for node in context.records.nodes]
-    is_known = all(status.knows(layout) for status in statuses if status.online)
+    is_known = layout not in FOR_LAYOUT or not hosts_without(context, FOR_LAYOUT[layout])
     if (allowed := LAYOUTS[layout].legs) and not copies:
         heads = [task.wanted_head] if task.wanted_head else usable_heads(context, task.work.target)
-        if heads and all(context.node_status[head].lacks_raid456 for head in heads):
+        if heads and not any(context.node_status[head].has(Capability.RAID456) for head in heads):
             is_known = False
         domains = max(1, count_domains(context, allowed[0], now=True))
         copies, instead = next(

@@ -23,8 +23,8 @@ from vastskyd.manager.features.backups.state import (
     start_task,
 )
 from vastskyd.manager.features.backups.times import DAY_S, next_time_s
-from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import unsupported
 from vastskyd.model.cluster.backups import (
     NAMES_MAX,
     BackupPlan,
@@ -43,6 +43,7 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.backup_state import FoundBackup, RunStatus
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import format_size
 
 MAINTAIN_EVERY_S = 7 * DAY_S
@@ -245,7 +246,7 @@ def _verified(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
     note = task.note
     if task.work.compare:
         if not status.compared:
-            raise older_release(list(filter(None, [task.head])), "comparing a backup")
+            raise unsupported(Capability.BACKUP_COMPARISON, filter(None, [task.head]))
         note += f"; {status.compared} on {task.work.target} matches its snapshot"
     for target in _later_targets(context, task)[:1]:
         release_source(context, task)

@@ -9,14 +9,12 @@ from datetime import UTC, datetime
 import msgspec
 
 from vastskyd.manager.features.backups.state import (
-    knows_backups,
     put_plan,
     run_status,
     start_task,
     tasks_of,
 )
 from vastskyd.manager.rules.pools import with_pool, with_step, without_device
-from vastskyd.manager.rules.releases import check_pools
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
@@ -24,6 +22,7 @@ from vastskyd.manager.state.new_segments import extent_bytes
 from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.sector_sizes import sector_bytes
+from vastskyd.manager.state.support import check_cluster, unsupported
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
 from vastskyd.model.cluster.jobs import Job
@@ -32,9 +31,8 @@ from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import format_size
-
-_UPGRADE = "upgrade vastskyd there: `vastskyctl status` lists the releases"
 
 
 def start_backup(
@@ -87,9 +85,10 @@ def no_base(volume: Volume, target: str) -> ConflictError:
 
 def older_head(context: PlanningContext, head: NodeId) -> ConflictError | None:
     """Returns an error if the head is known to run a release without backups."""
-    if context.node_status[head].report is None or knows_backups(context, head):
+    status = context.node_status[head]
+    if status.report is None or status.has(Capability.BACKUPS):
         return None
-    return ConflictError(f"{head} runs an older vastskyd, which has no backups", hint=_UPGRADE)
+    return unsupported(Capability.BACKUPS, [head])
 
 
 def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
@@ -105,7 +104,7 @@ def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
         return volume, volume.pool
     if volume.growing:
         raise ConflictError(f"volume {volume.name} is growing", hint=WAIT_HINT)
-    check_pools(context, "the snapshot for a backup")
+    check_cluster(context, Capability.POOLS, "the snapshot for a backup")
     return with_pool(context, volume)
 
 

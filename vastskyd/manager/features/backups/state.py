@@ -20,6 +20,7 @@ from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.errors import InvalidError, NotFoundError
 from vastskyd.model.ids import NodeId, VolumeId, is_volume_id
 from vastskyd.model.state.backup_state import RunStatus
+from vastskyd.model.state.capabilities import Capability
 
 JOB_KINDS = {
     Operation.OPEN: JobKind.TARGET,
@@ -209,12 +210,6 @@ def run_status(context: PlanningContext, task: BackupTask) -> RunStatus | None:
     return next((each for each in report.backups.runs if each.id == task.run.id), None)
 
 
-def knows_backups(context: PlanningContext, node: NodeId) -> bool:
-    """Returns whether the node has reported that its release supports backups."""
-    report = context.node_status[node].report
-    return report is not None and report.knows_backups
-
-
 def usable_heads(context: PlanningContext, target: str) -> list[NodeId]:
     """Returns the heads that can work on the target now. If it is a folder, which other heads may
     lack, and the head that opened it is usable, that is the only one."""
@@ -225,7 +220,7 @@ def usable_heads(context: PlanningContext, target: str) -> list[NodeId]:
         and node.maintenance is None
         and context.node_status[node.id].online
         and context.node_status[node.id].fresh
-        and knows_backups(context, node.id)
+        and context.node_status[node.id].has(Capability.BACKUPS)
     ]
     known = context.records.backup_targets.get(target)
     if known is not None and known.access.url.startswith("/") and known.head in heads:

@@ -18,7 +18,6 @@ from vastskyd.manager.features.backups.results import (
 from vastskyd.manager.features.backups.snapshots import no_base, older_head
 from vastskyd.manager.features.backups.state import (
     RESTORE_STEPS,
-    knows_backups,
     may_share_repository,
     pending_restore,
     plan_of,
@@ -57,6 +56,7 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 
 RUNS_MAX = 5
 START_TIMEOUT_S = 600.0
@@ -129,7 +129,7 @@ def possible_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
         for head in heads
         if statuses[head].online
         and statuses[head].fresh
-        and knows_backups(context, head)
+        and statuses[head].has(Capability.BACKUPS)
         and (volume is None or statuses[head].can_use(volume))
     ]
 

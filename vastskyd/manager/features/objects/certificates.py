@@ -4,12 +4,13 @@ from collections.abc import Iterable
 from typing import Final
 
 from vastskyd.manager.features.objects.state import Store, head_of, put_settings
-from vastskyd.manager.features.objects.status import is_level_2
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import hosts_without
 from vastskyd.model.cluster.object_services import OBJECTS_USER
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.stores import CertificateOrder, KeyPair
 from vastskyd.model.protocol.certificates import DAY_S
+from vastskyd.model.state.capabilities import Capability
 
 _YEAR_S: Final = 365 * DAY_S
 # Every client has a copy of the CA's certificate, so it is never replaced.
@@ -72,7 +73,7 @@ def bucket_names(context: PlanningContext, dns_names: tuple[str, ...]) -> tuple[
     A gateway of release 0.4.0 applies such a request to the wrong bucket, which only the lack of
     a certificate prevents. It can outlive its head's upgrade, so only commands add wildcards.
     """
-    if any(is_level_2(context, node) for node in context.records.nodes):
+    if hosts_without(context, Capability.BUCKET_HOST_NAMES):
         return ()
     return tuple(f"*.{name}" for name in dns_names)
 

@@ -4,7 +4,6 @@ import math
 
 import msgspec
 
-from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.commands.service_checks import check_networks, checked_address
 from vastskyd.manager.features.objects.certificates import bucket_names, renew_certificate
 from vastskyd.manager.features.objects.creation import (
@@ -29,11 +28,11 @@ from vastskyd.manager.features.objects.state import (
     put_settings,
     writable_locations,
 )
-from vastskyd.manager.features.objects.status import is_level_2
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
-from vastskyd.manager.rules.releases import older_release
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.services import is_stopped
+from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api import requests
 from vastskyd.model.cluster import store_checks
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -49,6 +48,7 @@ from vastskyd.model.errors import (
     NotFoundError,
     UnreachableError,
 )
+from vastskyd.model.state.capabilities import Capability
 
 _VERSION_NAME_MAX_BYTES = 1024
 _TIME_MAX_S = 2.0**35
@@ -78,19 +78,13 @@ def set_store(context: PlanningContext, request: requests.SetStore) -> Job:
             )
         changes["index_url"] = checked_url(context, store.id, request.index_url)
     if request.reclaim:
-        _check_upgraded(context, "reclaiming space")
+        check_cluster(context, Capability.STORE_OPTIONS, "reclaiming space")
         changes["reclaimed_ms"] = int(context.wall_s * 1000)
     changed = put_settings(context, store, **changes)
     wildcards = bucket_names(context, changed.settings.dns_names) if request.dns_names else ()
     if changed != store or wildcards:
         changed = renew_certificate(context, changed, exact=True, wildcards=wildcards)
     return _changed(context, store, changed, "has new settings")
-
-
-def _check_upgraded(context: PlanningContext, what: str) -> None:
-    """An older manager, head or storage host would drop the setting."""
-    if older := [node for node in context.records.nodes if is_level_2(context, node)]:
-        raise older_release(older, what)
 
 
 def _changed(context: PlanningContext, old: Store, new: Store, what: str) -> Job:
@@ -148,7 +142,7 @@ def add_key(context: PlanningContext, request: requests.AddStoreKey) -> Job:
     if request.append_only:
         if request.read_only:
             raise InvalidError("a key is either read-only or append-only")
-        _check_upgraded(context, "an append-only key")
+        check_cluster(context, Capability.STORE_OPTIONS, "an append-only key")
     key = StoreKey(
         name=store_checks.key_name(request.name),
         id=store_checks.key_id(request.key_id),

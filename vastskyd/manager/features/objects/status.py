@@ -19,14 +19,8 @@ from vastskyd.manager.state.services import (
 from vastskyd.model.api.views import StoreState
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import LegCondition, ServiceReport, VolumeCondition
-
-
-def is_level_2(context: PlanningContext, node: NodeId | None) -> bool:
-    """Returns whether the node runs the release that has stores, but no append-only keys."""
-    report = None if node is None else context.node_status[node].report
-    return report is not None and report.version.startswith("0.4.")
 
 
 def current_report(context: PlanningContext, volume: Volume) -> ServiceReport | None:
@@ -34,7 +28,8 @@ def current_report(context: PlanningContext, volume: Volume) -> ServiceReport | 
     report, wanted = service_report(context, volume), object_service(context.records, volume)
     if report is None or volume.serving is None or report.settings != volume.serving.digest():
         return None
-    if wanted is not None and is_level_2(context, head_of(volume)):
+    head = head_of(volume)
+    if wanted and head and not context.node_status[head].has(Capability.STORE_OPTIONS):
         wanted = wanted.at_level_2()
     # Until its file system exists, a volume is only mounted.
     is_creating = volume.serving.mount is not None and volume.serving.mount.create

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 import msgspec
 
 from vastskyd.manager.commands.mounts import check_kind
-from vastskyd.manager.commands.nodes import unreachable_hint
 from vastskyd.manager.commands.service_checks import (
     check_networks,
     check_service_heads,
@@ -19,6 +18,7 @@ from vastskyd.manager.features.shares.rules import start_share_job
 from vastskyd.manager.features.shares.state import find_share, is_share
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import NfsAccess

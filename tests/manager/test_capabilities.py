@@ -1,0 +1,118 @@
+"""Tests the capability table, and the checks that are derived from it."""
+
+import pytest
+from msgspec.structs import replace
+
+from tests.manager.reconcile_fixtures import OTHER, new_context, statuses_of, two_heads, volume_of
+from tests.sim.fixtures.releases import LEVELS, as_release
+from vastskyd.manager.commands.managers import note_managers
+from vastskyd.manager.commands.settings import set_for_guest, set_labels, set_standby
+from vastskyd.manager.commands.volumes import attach_volume
+from vastskyd.manager.rules.reconcile import reconcile
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobKind, JobState
+from vastskyd.model.cluster.records import CacheMode
+from vastskyd.model.errors import ConflictError, UnreachableError
+from vastskyd.model.protocol.levels import ADDED_JOB_KINDS
+from vastskyd.model.protocol.manager_requests import NoteManagers
+from vastskyd.model.state.capabilities import RELEASE_REPORT, Capability, missing_from
+from vastskyd.model.state.reported_state import NodeReportedState
+
+FEATURES = {
+    "write-back": {"cache": CacheMode.WRITE_BACK, "cached": True},
+    "sharing a volume": {"shared": True},
+    "a guest disk": {"for_guest": True},
+    "encryption at rest": {"key_id": "0" * 16},
+}
+
+
+def report_of(release: str) -> NodeReportedState:
+    members = RELEASE_REPORT | {"key_ids": (), "can_manage": False, "version": release}
+    members = as_release(members, release) if release in LEVELS else members
+    return NodeReportedState(boot_id="b", life="l", sequence=1, revision=7, **members)
+
+
+def with_volume(**settings: object) -> PlanningContext:
+    context = new_context(two_heads(2, None), statuses_of(2))
+    context.records.put(replace(volume_of(context), **settings))
+    return context
+
+
+def other_runs(context: PlanningContext, release: str) -> None:
+    context.node_status[OTHER] = context.node_status[OTHER].with_report(report_of(release))
+
+
+@pytest.mark.parametrize("release", LEVELS)
+def test_a_release_lacks_exactly_the_later_rows(release: str) -> None:
+    later = tuple(each for each in Capability if each.row.release > release)
+    assert missing_from(report_of(release)) == later
+
+
+def test_names_suffice_and_unknown_ones_are_ignored() -> None:
+    names = (*RELEASE_REPORT["capabilities"], "later")
+    assert not missing_from(replace(report_of("0.2.0"), capabilities=names))
+
+
+def test_names_without_a_flag_are_stable() -> None:
+    names = {"replacing_changes", "sealing", "store_options", "bucket_host_names"}
+    assert names <= set(RELEASE_REPORT["capabilities"])
+
+
+def test_each_job_kind_that_an_older_manager_cannot_load_has_a_row() -> None:
+    added = {kind for kind, (level, _) in ADDED_JOB_KINDS.items() if level > LEVELS["0.3.0"]}
+    assert added == {kind for each in Capability for kind in each.row.jobs}
+
+
+@pytest.mark.parametrize("feature", FEATURES)
+def test_a_head_that_cannot_attach_a_volume_is_refused_as_its_standby(feature: str) -> None:
+    context = with_volume(**FEATURES[feature])
+    other_runs(context, "0.3.0")
+    with pytest.raises(ConflictError, match=f"^{feature} is not supported on h2"):
+        set_standby(context, requests.SetStandby(volume="v", heads=(OTHER,)))
+
+
+def test_an_older_standby_blocks_only_settings_that_it_lacks() -> None:
+    context = with_volume(standby=(OTHER,), shared=True)
+    other_runs(context, "0.3.0")
+    set_labels(context, requests.SetLabels(volume="v", add=("a",), remove=()))
+    with pytest.raises(ConflictError, match="a guest disk is not supported on h2"):
+        set_for_guest(context, requests.SetForGuest(volume="v", for_guest=True))
+
+
+@pytest.mark.parametrize("feature", FEATURES)
+@pytest.mark.parametrize("has_reported", [False, True])
+def test_a_failed_attach_names_what_the_head_lacks(feature: str, has_reported: bool) -> None:
+    context = with_volume()
+    context = replace(context, policy=replace(context.policy, attach_timeout_s=0))
+    job = attach_volume(context, requests.AttachVolume(volume="v", head=OTHER))
+    context.records.put(replace(volume_of(context), **FEATURES[feature]))
+    if has_reported:
+        other_runs(context, "0.3.0")
+    reconcile(context)
+    job = context.records.jobs[job.id]
+    assert job.state is JobState.FAILED
+    assert feature in job.message
+    assert ("upgrade vastskyd" in job.hint) is has_reported
+
+
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "9.0.0"])
+def test_only_release_0_3_ends_a_change_of_managers_early(release: str) -> None:
+    context = with_volume()
+    managers = (OTHER, "s0", "s1")
+    for node in managers:
+        context.node_status[node] = context.node_status[node].with_report(report_of(release))
+    job = context.start_job(JobKind.MANAGE, context.records.the_cluster().id, "")
+    note_managers(context, NoteManagers(managers=managers))
+    assert (context.records.jobs[job.id].state is JobState.RUNNING) is (release != "0.3.0")
+
+
+@pytest.mark.parametrize(("online", "error"), [(True, ConflictError), (False, UnreachableError)])
+def test_an_unreported_manager_blocks_only_where_it_is_named(online: bool, error: type) -> None:
+    context = with_volume()
+    context.records.put(replace(context.records.the_cluster(), managers=(OTHER,)))
+    context.node_status[OTHER] = replace(context.node_status[OTHER], online=online)
+    check_cluster(context, Capability.BACKUPS)
+    with pytest.raises(error, match="has not reported its features"):
+        check_cluster(context, Capability.BACKUPS, also=all_managers(context))

@@ -1,0 +1,123 @@
+"""Refuses what the release or kernel of a host does not support.
+
+A host that has not reported gets no volume or leg that needs a capability. It delays a request only
+if it is online and may get the volume, or if the caller names it.
+"""
+
+from collections.abc import Iterable
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.node_status import unreachable_hint
+from vastskyd.model.cluster.records import Role, Volume
+from vastskyd.model.errors import ConflictError, UnreachableError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability, Scope
+
+_ROLES = {Scope.HEADS: Role.HEAD, Scope.STORAGE: Role.STORAGE}
+
+
+def all_managers(context: PlanningContext) -> tuple[NodeId, ...]:
+    """Returns the current and future managers; none if this one remains the only manager."""
+    cluster = context.records.the_cluster()
+    return (*cluster.managers, *cluster.new_managers)
+
+
+def reported_hosts(context: PlanningContext, nodes: Iterable[NodeId]) -> list[NodeId]:
+    return [node for node in nodes if context.node_status[node].report is not None]
+
+
+def hosts_without(
+    context: PlanningContext, capability: Capability, also: Iterable[NodeId] = ()
+) -> list[NodeId]:
+    """Returns the hosts in the capability's scope, or in `also`, that lack it."""
+    scope, nodes, statuses = capability.row.scope, context.records.nodes, context.node_status
+    even_offline = nodes if scope is Scope.ALL else all_managers(context)
+    needed = {*also, *reported_hosts(context, even_offline)}
+    for node in nodes.values():
+        is_included = scope is Scope.ONLINE or _ROLES.get(scope) in node.roles
+        if is_included and statuses[node.id].online:
+            needed.add(node.id)
+    return sorted(node for node in needed if not statuses[node].has(capability))
+
+
+def check_cluster(
+    context: PlanningContext, capability: Capability, what: str = "", also: Iterable[NodeId] = ()
+) -> None:
+    """Raises an error unless the hosts in the capability's scope, and in `also`, have it.
+
+    Before creating the first record that an older manager cannot load, pass `all_managers`.
+    """
+    check_hosts(context, capability, hosts_without(context, capability, also), what)
+
+
+def check_hosts(
+    context: PlanningContext, capability: Capability, nodes: Iterable[NodeId], what: str = ""
+) -> None:
+    """Raises an error unless the nodes are known to have the capability, even if offline."""
+    lacking = sorted({node for node in nodes if not context.node_status[node].has(capability)})
+    if known := reported_hosts(context, lacking):
+        raise unsupported(capability, known, what)
+    check_reported(context, lacking)
+
+
+def check_reported(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
+    """Raises an error if this manager has no report from one of the nodes."""
+    for node in nodes:
+        status = context.node_status[node]
+        if status.report is None and status.online:
+            raise ConflictError(
+                f"{node} is connected, but has not reported its features yet",
+                hint="try again; if the error persists, run `vastskyctl status --local` there",
+            )
+        if status.report is None:
+            raise UnreachableError(
+                f"{node} is unreachable, and has not reported its features",
+                hint=unreachable_hint(node),
+            )
+
+
+def check_support(context: PlanningContext, volume: Volume) -> None:
+    """Raises ConflictError if a manager or one of the volume's heads is known to lack something
+    that this record needs, and the stored one does not."""
+    stored, on = context.records.volumes.get(volume.id), volume.user_attachment()
+    heads = volume.standby if on is None else (on.head, *volume.standby)
+    for role, nodes in ((Role.MANAGER, all_managers(context)), (Role.HEAD, heads)):
+        for node in reported_hosts(context, nodes):
+            for capability in context.node_status[node].lacks:
+                row = capability.row
+                is_new = row.volumes(volume) and not (stored and row.volumes(stored))
+                if is_new and role in row.roles:
+                    raise unsupported(capability, [node])
+
+
+def check_heads(context: PlanningContext, volume: Volume, heads: Iterable[NodeId]) -> None:
+    """Raises ConflictError if one of the heads is known to lack what the volume needs."""
+    for head in reported_hosts(context, heads):
+        if capability := context.node_status[head].lacks_for(volume, Role.HEAD):
+            raise unsupported(capability, [head])
+
+
+def check_new_managers(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
+    """Raises ConflictError if one of the nodes would drop records, or fail to load them."""
+    for node in reported_hosts(context, nodes):
+        for capability in context.node_status[node].lacks:
+            if Role.MANAGER in capability.row.roles and is_in_use(context, capability):
+                raise unsupported(capability, [node], f"{capability.row.label}, which is in use,")
+
+
+def is_in_use(context: PlanningContext, capability: Capability) -> bool:
+    row, records = capability.row, context.records
+    return bool(
+        row.cluster(records.the_cluster())
+        or any(job.kind in row.jobs for job in records.jobs.values())
+        or any(row.volumes(each) or row.settings(each) for each in records.volumes.values())
+    )
+
+
+def unsupported(capability: Capability, nodes: Iterable[NodeId], what: str = "") -> ConflictError:
+    """Returns the refusal. `what` replaces the capability's label."""
+    row, names = capability.row, ", ".join(nodes)
+    return ConflictError(
+        f"{what or row.label} is not supported on {names}, where {row.cause}",
+        hint=row.hint.format(nodes=names),
+    )
