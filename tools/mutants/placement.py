@@ -38,7 +38,14 @@ MUTANTS = (
         "placement-overloads-disks",
         "moves ignore rebuild.per_disk",
         _BALANCE,
-        ("            self._load.update(disks)\n", ""),
+        ("            self._budget.take(disks)\n", ""),
+        _ENDS,
+    ),
+    mutant(
+        "placement-exceeds-the-copy-budget",
+        "a disk serves one copy more than rebuild.per_disk allows",
+        "vastskyd/manager/rules/copy_budget.py",
+        ("< self._limit", "<= self._limit"),
         _ENDS,
     ),
     mutant(

@@ -92,10 +92,10 @@ class DesiredStateBuilder:
         rebuilds = admitted_rebuilds(context)
         scrubs = admitted_scrubs(context, rebuilds)
         extents = context.records.extents
-        changed = [extents.get(extent) for extent in sorted(self._rebuilds ^ rebuilds.legs)]
+        changed = [extents.get(extent) for extent in sorted(rebuilds.keys() ^ self._rebuilds)]
         yield from (extent.volume for extent in changed if extent is not None)
         yield from sorted(self._scrubs ^ scrubs)
-        self._rebuilds, self._scrubs = rebuilds.legs, scrubs
+        self._rebuilds, self._scrubs = frozenset(rebuilds), scrubs
 
     def build(self, context: PlanningContext, node: Node) -> DesiredStates:
         """Returns the node's desired state, and remembers digests of it."""

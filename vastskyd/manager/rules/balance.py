@@ -4,16 +4,16 @@ Planning compares disks, so it runs in rounds of bounded length and not after ea
 is kept: each round plans again from the records, and marks the moves whose disks are idle.
 """
 
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 from itertools import chain, islice
 
 import msgspec
 
+from vastskyd.manager.rules.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.move_planner import NO_SPACE, Move, MovePlanner
 from vastskyd.manager.rules.moves import abandon, mark
-from vastskyd.manager.rules.redundancy import disks_of, rebuild_delay_s
+from vastskyd.manager.rules.redundancy import rebuild_delay_s
 from vastskyd.manager.state.absences import describe_absences, is_down
 from vastskyd.manager.state.balancing import Sweep
 from vastskyd.manager.state.context import PlanningContext
@@ -171,14 +171,14 @@ class _Round:
         return {(volume.id, segment.index) for volume, segment in found}
 
     @cached_property
-    def _load(self) -> Counter[DiskId]:
-        """The number of copies in progress on each disk."""
-        load: Counter[DiskId] = Counter()
-        for volume in self._context.volumes():
-            if volume.attachment is None or not is_down(self._context, volume.attachment.head):
-                for segment in volume.active_segments():
-                    load.update(_busy_disks(self._context, segment))
-        return load
+    def _budget(self) -> CopyBudget:
+        running = (
+            _busy_disks(self._context, segment)
+            for volume in self._context.volumes()
+            if volume.attachment is None or not is_down(self._context, volume.attachment.head)
+            for segment in volume.active_segments()
+        )
+        return CopyBudget(self._context, running)
 
     def localise(self) -> None:
         """Continues with the volumes that are getting a local copy, and checks some others."""
@@ -282,13 +282,13 @@ class _Round:
             if (
                 len(self._moving) >= _MOVES_MAX
                 or not self._withheld.isdisjoint(affected)
-                or any(self._load[disk] >= context.policy.rebuilds_per_disk for disk in disks)
+                or not self._budget.allows(disks)
                 or _has_conflicting_move(volume, segment)
             ):
                 self._withheld |= affected
                 continue
             mark(context, volume, segment, move.targets)
-            self._load.update(disks)
+            self._budget.take(disks)
             self._moving.add((volume.id, segment.index))
             marked_bytes += segment.length_bytes
         return marked_bytes

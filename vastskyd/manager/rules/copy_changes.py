@@ -9,21 +9,17 @@ import msgspec
 
 from vastskyd.manager.rules.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.migration import worst_leg
-from vastskyd.manager.rules.redundancy import answering_legs, remove_leg, start_rebuild
+from vastskyd.manager.rules.redundancy import add_leg, answering_legs, remove_leg, report_removal
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.alignment import copy_obstacle
-from vastskyd.manager.state.context import (
-    PlanningContext,
-    disk_name,
-    placement_policy,
-    segment_name,
-)
+from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.geometry import with_own_layout
 from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.leg_status import (
+    active_legs,
     head_drops_legs,
+    is_ready,
     leg_statuses,
-    reachable,
     recorded_legs,
     volume_status,
 )
@@ -48,7 +44,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.state.quorum import write_quorum
-from vastskyd.model.state.reported_state import ExtentCondition, LegCondition
+from vastskyd.model.state.reported_state import LegCondition
 from vastskyd.model.units import format_size
 
 
@@ -236,20 +232,9 @@ def add_missing_legs(
         placed = _place_leg(context, volume, segment, strict=strict)
         if placed is None:
             return False
-        extent = context.new_extent(volume, index, placed)
-        state = LegState.REBUILDING if segment.initialised else LegState.IN_SYNC
-        new = Leg(extent=extent.id, state=state, since_s=context.wall_s, transport=volume.transport)
-        volume = context.put_segment(
-            volume, msgspec.structs.replace(segment, legs=(*segment.legs, new))
-        )
+        text = f"a leg is added on {disk_name(context.records.disks[placed.disk])}"
+        volume = add_leg(context, volume, segment, placed, event="leg-added", text=text)
         segment = volume.segment(index)
-        if segment.initialised and volume.attachment is not None:
-            start_rebuild(context, volume, segment, extent.id)
-        where = disk_name(context.records.disks[placed.disk])
-        message = (
-            f"volume {volume.name}, {segment_name(volume, segment)}: a leg is added on {where}"
-        )
-        context.event(Severity.INFO, "leg-added", volume.id, message)
     return True
 
 
@@ -302,12 +287,7 @@ def _remove_from_set(
     change = LayoutChange(layout=volume.layout_of(segment), legs=former)
     context.put_segment(volume, msgspec.structs.replace(segment, legs=rest, change=change))
     for extent in leaving:
-        disk = context.records.disk_of(extent)
-        where = extent if disk is None else disk_name(disk)
-        message = (
-            f"volume {volume.name}, segment {segment.index}: the leg on {where} is no longer used"
-        )
-        context.event(Severity.INFO, "leg-moved", volume.id, message)
+        report_removal(context, volume, segment, extent)
 
 
 def _first_to_remove(context: PlanningContext, legs: list[Leg], usable: set[ExtentId]) -> Leg:
@@ -321,7 +301,7 @@ def _usable_legs(
 ) -> tuple[set[ExtentId], set[ExtentId]]:
     """Returns the in-sync legs that can be used, and those whose hosts have just answered."""
     if volume.attachment is None:
-        ready = {extent for extent in segment.in_sync() if _is_ready(context, extent)}
+        ready = {extent for extent in segment.in_sync() if is_ready(context, extent)}
         nodes = {extent: context.node_of(extent) for extent in ready}
         return ready, {e for e, node in nodes.items() if node and context.has_answered(node)}
     status = volume_status(context, volume)
@@ -331,12 +311,4 @@ def _usable_legs(
     reported = next((each for each in status.segments if each.index == segment.index), None)
     if reported is None or not reported.created:
         return set(), set()
-    active = {leg.extent for leg in reported.legs if leg.condition is LegCondition.ACTIVE}
-    return active, answering_legs(context, reported)
-
-
-def _is_ready(context: PlanningContext, extent: ExtentId) -> bool:
-    node = context.node_of(extent)
-    status = None if node is None else context.node_status.extent(node, extent)
-    ready = status is not None and status.condition is ExtentCondition.READY
-    return ready and reachable(context, extent)
+    return active_legs(reported.legs), answering_legs(context, reported)

@@ -19,14 +19,16 @@ from vastskyd.manager.rules.attachment import (
     with_unclean_head,
 )
 from vastskyd.manager.rules.layout_changes import is_copied
-from vastskyd.manager.rules.migration import needs_migration, place_elsewhere
+from vastskyd.manager.rules.migration import place_elsewhere
 from vastskyd.manager.rules.redundancy import admitted_rebuilds, is_gone
 from vastskyd.manager.state.clones import has_readers, readers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import (
     assembly_progress,
+    is_ready,
     lacks_legs,
     leg_statuses,
+    needs_migration,
     reachable,
     reachable_spare_legs,
     required_segments,
@@ -53,7 +55,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import has_all_writes, recovery_quorum, recovery_set
-from vastskyd.model.state.reported_state import ExtentCondition, LegCondition
+from vastskyd.model.state.reported_state import LegCondition
 
 # A volume or disk that was just detached may be about to appear on another host.
 START_DELAY_S = 15.0
@@ -174,7 +176,7 @@ class RepairCheck:
 
     def _has_quorum(self, volume: Volume, segment: Segment) -> bool:
         committed = recovery_set(segment)
-        ready_legs = [extent for extent in committed if self._is_ready(extent)]
+        ready_legs = [extent for extent in committed if is_ready(self.context, extent)]
         suspect = suspect_legs(self.context, volume, segment)
         need = recovery_quorum(len(committed), segment.parity, in_doubt=segment.in_doubt)
         return (
@@ -183,12 +185,6 @@ class RepairCheck:
             and has_all_writes(len(committed), ready_legs, suspect, segment.parity)
             and all(extent in ready_legs or is_gone(self.context, extent) for extent in committed)
         )
-
-    def _is_ready(self, extent: ExtentId) -> bool:
-        node = self.context.node_of(extent)
-        status = None if node is None else self.context.node_status.extent(node, extent)
-        ready = status is not None and status.condition is ExtentCondition.READY
-        return ready and reachable(self.context, extent)
 
 
 def _delays_change(volume: Volume, segment: Segment) -> bool:
@@ -334,7 +330,7 @@ def _is_stalled(context: PlanningContext, volume: Volume, attachment: Attachment
     statuses = leg_statuses(context, volume)
     if any(status.condition is LegCondition.RECOVERING for status in statuses.values()):
         return False
-    admitted = admitted_rebuilds(context).legs
+    admitted = admitted_rebuilds(context)
     return any(
         leg.extent in admitted
         or leg.state is LegState.JOINING

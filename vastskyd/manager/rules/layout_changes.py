@@ -10,15 +10,14 @@ A volume converts one segment at a time, and so needs space for one extra segmen
 parity have their own journal, which is placed and released with them.
 """
 
-from collections import Counter
-
 import msgspec
 
-from vastskyd.manager.rules.redundancy import disks_of, is_gone, rebuild_jobs
+from vastskyd.manager.rules.copy_budget import CopyBudget, disks_of
+from vastskyd.manager.rules.redundancy import end_rebuilds, is_gone
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.geometry import with_own_layout
-from vastskyd.manager.state.leg_status import recorded_legs, volume_status
+from vastskyd.manager.state.leg_status import needs_migration, recorded_legs, volume_status
 from vastskyd.manager.state.new_segments import new_segment, release_legs, suitable
 from vastskyd.manager.state.placement import (
     PlacedExtent,
@@ -39,8 +38,7 @@ from vastskyd.model.cluster.records import (
     Volume,
     VolumeState,
 )
-from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import DiskId, VolumeId
+from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.reported_state import LegCondition, SegmentStatus
 
 
@@ -142,15 +140,9 @@ def _take_over(
         undecided_bytes=segment.undecided_bytes if segment.parity and change.parity else 0,
     )
     context.put_segment(volume, after)
-    _end_rebuilds(context, volume, segment.legs)
+    end_rebuilds(context, volume, (leg.extent for leg in segment.legs))
     message = f"volume {volume.name}, segment {segment.index}: it now has layout {_name(change)}"
     context.event(Severity.INFO, "layout-changed", volume.id, message)
-
-
-def _end_rebuilds(context: PlanningContext, volume: Volume, legs: tuple[Leg, ...]) -> None:
-    for leg in legs:
-        for job in rebuild_jobs(context, volume, leg.extent):
-            context.fail_job(job, ConflictError("the leg is no longer needed"))
 
 
 def _name(change: LayoutChange) -> str:
@@ -192,7 +184,7 @@ def _end(context: PlanningContext, volume_id: VolumeId, index: int, change: Layo
         # A single copy, such as a clone's source, is not safe there without the change either.
         or (copy_obstacle(context, volume) and volume.layout_of(segment) is not SINGLE_COPY)
         or any(
-            is_gone(context, leg.extent) or _is_leaving(context, leg)
+            is_gone(context, leg.extent) or needs_migration(context, leg.extent)
             for leg in _irreplaceable_legs(volume, change)
         )
     ):
@@ -214,16 +206,11 @@ def _is_recorded(context: PlanningContext, segment: Segment) -> bool:
     return bool(in_sync) and recorded_legs(context, segment).issuperset(in_sync)
 
 
-def _is_leaving(context: PlanningContext, leg: Leg) -> bool:
-    disk = context.records.disk_of(leg.extent)
-    return disk is not None and context.is_evacuating(disk)
-
-
 def drop_change(context: PlanningContext, volume: Volume, segment: Segment) -> None:
     """Releases the segment's second set of legs, with its journal."""
     if segment.change is not None:
         if journal := _journal_of(volume, segment.change):
-            _end_rebuilds(context, volume, journal.legs)
+            end_rebuilds(context, volume, (leg.extent for leg in journal.legs))
         volume = release_legs(context, volume, segment.change.legs, segment.change.parity)
     _put_change(context, volume, segment, None)
 
@@ -234,17 +221,17 @@ def begin_moves(context: PlanningContext, moves: list[tuple[VolumeId, int, bool]
     Each move names a volume and a segment, and whether it is only to spread the legs over more
     hosts or drives.
     """
-    copied = _changes_per_disk(context) if moves else Counter()
+    budget = _change_budget(context) if moves else None
     for volume_id, index, farther_apart in moves:
         volume = context.records.volumes[volume_id]
         segment = volume.segments[index]
-        if segment.in_doubt or _is_busy(context, volume, segment, copied):
+        if segment.in_doubt or _is_busy(context, volume, segment, budget):
             continue
         placed = _places(context, volume, segment)
         if placed is None or (farther_apart and not _is_farther_apart(context, segment, placed)):
             continue
         begin_change(context, volume_id, index)
-        copied = _changes_per_disk(context)
+        budget = _change_budget(context)
 
 
 def _is_farther_apart(context: PlanningContext, segment: Segment, placed: PlacedSegment) -> bool:
@@ -285,28 +272,20 @@ def begin_change(
 
 
 def _is_busy(
-    context: PlanningContext,
-    volume: Volume,
-    segment: Segment,
-    copied: Counter[DiskId] | None = None,
+    context: PlanningContext, volume: Volume, segment: Segment, budget: CopyBudget | None = None
 ) -> bool:
     """Returns whether another segment of the volume is being copied, its head cannot copy, or the
-    segment's disks are at their limit of copies. `copied` is a current `_changes_per_disk`.
+    segment's disks are at their limit of copies. `budget` is a current `_change_budget`.
     """
     if any(other.change is not None for other in volume.segments) or copy_obstacle(context, volume):
         return True
-    copied = _changes_per_disk(context) if copied is None else copied
-    disks = disks_of(context, segment.in_sync())
-    return any(copied[disk] >= context.policy.rebuilds_per_disk for disk in disks)
+    return not (budget or _change_budget(context)).allows(disks_of(context, segment.in_sync()))
 
 
-def _changes_per_disk(context: PlanningContext) -> Counter[DiskId]:
-    copied: Counter[DiskId] = Counter()
-    for volume in context.volumes():
-        for each in volume.segments:
-            if each.change is not None:
-                copied.update(disks_of(context, (leg.extent for leg in each.all_legs())))
-    return copied
+def _change_budget(context: PlanningContext) -> CopyBudget:
+    changing = (s for volume in context.volumes() for s in volume.segments if s.change is not None)
+    running = (disks_of(context, (leg.extent for leg in each.all_legs())) for each in changing)
+    return CopyBudget(context, running)
 
 
 def lacks_space_for_change(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
@@ -322,7 +301,7 @@ def new_legs_fit(context: PlanningContext, volume: Volume, segment: Segment) -> 
 def _places(context: PlanningContext, volume: Volume, segment: Segment) -> PlacedSegment | None:
     """Returns space for the segment's new legs and their journal, or None if not all fit. Another
     class is used only to leave a disk."""
-    is_urgent = any(_is_leaving(context, leg) for leg in segment.legs)
+    is_urgent = any(needs_migration(context, leg.extent) for leg in segment.legs)
     choices = class_choices(volume) if is_urgent else (volume,)
     return next(filter(None, (_places_in_class(context, each, segment) for each in choices)), None)
 

@@ -7,20 +7,20 @@ in sync never falls, whatever else fails meanwhile.
 An array with parity cannot take an additional leg, so its whole segment is copied to new legs.
 """
 
-from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-import msgspec
-
+from vastskyd.manager.rules.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.layout_changes import begin_moves, new_legs_fit
-from vastskyd.manager.rules.redundancy import disks_of, remove_leg, start_rebuild
+from vastskyd.manager.rules.redundancy import add_leg, remove_leg
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
-from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.host_shortage import replacement_shortage
 from vastskyd.manager.state.leg_status import (
+    active_legs,
     is_readable,
     leg_statuses,
+    needs_migration,
     reachable,
     recorded_legs,
     required_segments,
@@ -42,11 +42,9 @@ from vastskyd.model.cluster.records import (
     Leg,
     LegState,
     Segment,
-    Severity,
     Volume,
 )
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
-from vastskyd.model.state.reported_state import LegCondition
 
 
 def migrate_legs(context: PlanningContext) -> None:
@@ -61,9 +59,9 @@ def migrate_legs(context: PlanningContext) -> None:
         _remove_surplus_legs(context, context.records.volumes[volume_id], index)
     moving = [part for part in segments if _can_start_move(context, *part)]
     if moving:
-        moves = _moves_per_disk(context)
+        budget = CopyBudget(context, _running_moves(context))
         for volume_id, index in moving:
-            _start_move(context, context.records.volumes[volume_id], index, moves)
+            _start_move(context, context.records.volumes[volume_id], index, budget)
     begin_moves(context, [move for v in context.volumes() for move in _parity_moves(context, v)])
 
 
@@ -107,8 +105,7 @@ def leg_to_drop(context: PlanningContext, volume: Volume, segment: Segment) -> E
     in_sync = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC]
     if len(in_sync) <= volume.copies_of(segment):
         return None
-    statuses = leg_statuses(context, volume)
-    at_work = {e for e, status in statuses.items() if status.condition is LegCondition.ACTIVE}
+    at_work = active_legs(leg_statuses(context, volume).values())
     leaving = worst_leg(context, in_sync)
     rest = {leg.extent for leg in in_sync} - {leaving.extent}
     proven = rest & at_work & recorded_legs(context, segment)
@@ -287,28 +284,21 @@ def shares_hardware(context: PlanningContext, volume: Volume, segment: Segment) 
 
 def all_legs_active(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
     """Returns whether all legs are in sync and in use. A move that is not urgent waits for that."""
-    statuses = leg_statuses(context, volume)
-    at_work = {e for e, status in statuses.items() if status.condition is LegCondition.ACTIVE}
+    at_work = active_legs(leg_statuses(context, volume).values())
     in_sync = segment.in_sync()
     return len(in_sync) >= volume.copies_of(segment) and all(
         extent in at_work and reachable(context, extent) for extent in in_sync
     )
 
 
-def _start_move(
-    context: PlanningContext,
-    volume: Volume,
-    index: int,
-    moves: Counter[DiskId],
-) -> None:
-    """Adds a leg that will replace the first one on a failing disk, or one that shares a host. A
-    disk takes part in no more moves at a time than it may serve rebuilds."""
+def _start_move(context: PlanningContext, volume: Volume, index: int, budget: CopyBudget) -> None:
+    """Adds a leg that will replace the first one on a failing disk, or one that shares a host."""
     segment = volume.segment(index)
     failing = [extent for extent in segment.in_sync() if needs_migration(context, extent)]
     leaving = failing[0] if failing else segment.in_sync()[-1]
     disk = context.records.disk_of(leaving)
-    busy = [disk.id] if failing and disk is not None else disks_of(context, segment.in_sync())
-    if disk is None or any(moves[each] >= context.policy.rebuilds_per_disk for each in busy):
+    busy = disks_of(context, [leaving] if failing else segment.in_sync())
+    if disk is None or not budget.allows(busy):
         return
     spaces = context.free_spaces()
     if failing:
@@ -317,31 +307,13 @@ def _start_move(
         placed = place_farther_apart(context, volume, segment, spaces)
     if placed is None:
         return
-    moves.update(busy)
+    budget.take(busy)
     to = context.records.disks[placed.disk]
     if failing:
         text = f"its leg on {disk_name(disk)} moves to {disk_name(to)}"
     else:
         text = f"a leg moves to {disk_name(to)}, so that its legs are further apart"
-    add_leg(context, volume, segment, placed, text)
-
-
-def add_leg(
-    context: PlanningContext, volume: Volume, segment: Segment, placed: PlacedExtent, text: str
-) -> None:
-    """Gives the segment an additional leg to fill, and reports it with this text."""
-    extent = context.new_extent(volume, segment.index, placed)
-    more = Leg(
-        extent=extent.id,
-        state=LegState.REBUILDING,
-        since_s=context.wall_s,
-        transport=volume.transport,
-    )
-    legs = (*segment.legs, more)
-    context.put_segment(volume, msgspec.structs.replace(segment, legs=legs))
-    start_rebuild(context, volume, segment, extent.id)
-    message = f"volume {volume.name}, {segment_name(volume, segment)}: {text}"
-    context.event(Severity.INFO, "leg-moving", volume.id, message)
+    add_leg(context, volume, segment, placed, event="leg-moving", text=text)
 
 
 def _is_idle(context: PlanningContext, leg: Leg) -> bool:
@@ -350,14 +322,12 @@ def _is_idle(context: PlanningContext, leg: Leg) -> bool:
     return done or not reachable(context, leg.extent)
 
 
-def _moves_per_disk(context: PlanningContext) -> Counter[DiskId]:
-    """Returns the number of segments on each disk that have an additional leg."""
-    moves: Counter[DiskId] = Counter()
+def _running_moves(context: PlanningContext) -> Iterator[set[DiskId]]:
+    """Yields the source disks of each segment that has an additional leg."""
     for volume in context.volumes():
         for segment in required_segments(volume):
             if len(segment.legs) > volume.copies_of(segment):
-                moves.update(disks_of(context, segment.in_sync()))
-    return moves
+                yield disks_of(context, segment.in_sync())
 
 
 def place_elsewhere(
@@ -392,9 +362,3 @@ def place_farther_apart(
 def is_attached(volume: Volume) -> bool:
     attachment = volume.attachment
     return attachment is not None and attachment.state is AttachmentState.ATTACHED
-
-
-def needs_migration(context: PlanningContext, extent: ExtentId) -> bool:
-    """Returns whether the extent is on a disk that is being evacuated."""
-    disk = context.records.disk_of(extent)
-    return disk is not None and context.is_evacuating(disk)

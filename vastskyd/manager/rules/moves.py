@@ -10,17 +10,12 @@ from collections.abc import Iterable
 import msgspec
 
 from vastskyd.manager.rules.layout_changes import begin_change, drop_change
-from vastskyd.manager.rules.migration import (
-    add_leg,
-    all_legs_active,
-    is_attached,
-    needs_migration,
-    place_farther_apart,
-)
-from vastskyd.manager.rules.redundancy import is_gone, remove_leg
+from vastskyd.manager.rules.migration import all_legs_active, is_attached, place_farther_apart
+from vastskyd.manager.rules.redundancy import add_leg, is_gone, remove_leg
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_down
 from vastskyd.manager.state.alignment import copy_obstacle
-from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.leg_status import needs_migration
 from vastskyd.manager.state.marks import (
     Targets,
     copied_legs,
@@ -42,7 +37,6 @@ from vastskyd.model.cluster.records import (
     Leg,
     LegState,
     Segment,
-    Severity,
     Volume,
     VolumeState,
 )
@@ -227,19 +221,8 @@ def _begin_mirror(
     disks = context.records.disks
     source, target = disks[context.records.extents[leaving].disk], disks[placed.disk]
     text = f"its leg on {disk_name(source)} moves to {disk_name(target)}"
-    if segment.initialised:
-        add_leg(context, volume, segment, placed, text)
-        return
-    # Nothing was written yet, so there is nothing to copy.
-    extent = context.new_extent(volume, segment.index, placed)
-    new = Leg(
-        extent=extent.id, state=LegState.IN_SYNC, since_s=context.wall_s, transport=volume.transport
-    )
-    context.release_extent(leaving)
-    legs = tuple(new if leg.extent == leaving else leg for leg in segment.legs)
-    context.put_segment(volume, msgspec.structs.replace(segment, legs=legs))
-    message = f"volume {volume.name}, {segment_name(volume, segment)}: {text}"
-    context.event(Severity.INFO, "leg-moving", volume.id, message)
+    unwritten = None if segment.initialised else leaving
+    add_leg(context, volume, segment, placed, event="leg-moving", text=text, replaces=unwritten)
 
 
 # --- following ----------------------------------------------------------------------------

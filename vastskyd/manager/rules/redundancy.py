@@ -6,10 +6,19 @@ from collections.abc import Iterable
 
 import msgspec
 
+from vastskyd.manager.rules.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.first_reports import absence_limit_s
-from vastskyd.manager.state.leg_status import head_drops_legs, is_readable, leg_statuses
+from vastskyd.manager.state.leg_status import (
+    active_legs,
+    extent_status,
+    head_drops_legs,
+    is_readable,
+    leg_statuses,
+    needs_migration,
+)
+from vastskyd.manager.state.placement import PlacedExtent
 from vastskyd.manager.state.sector_sizes import place_replacement
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -84,7 +93,7 @@ def _follow_volume(
         if not changes and current:  # an outdated report can only remove legs
             changes = _allowed_by_disks(context, segment, legs_entering(segment, reported))
             changes |= _legs_to_fail(context, segment, reported)
-        active = {leg.extent for leg in reported.legs if leg.condition is LegCondition.ACTIVE}
+        active = active_legs(reported.legs)
         after = context.with_leg_states(segment, changes)
         if reported.created and not segment.initialised and active.issuperset(after.in_sync()):
             after = msgspec.structs.replace(after, initialised=True)
@@ -127,12 +136,8 @@ def _allowed_by_disks(
     """Returns the changes without legs that may not enter the in-sync set yet. A leg enters only
     after a disk of the set has recorded it as joining. So after a loss of the database the disks
     always name every leg that may be in the set."""
-    statuses = []
-    for extent in segment.in_sync():
-        node = context.node_of(extent)
-        status = None if node is None else context.node_status.extent(node, extent)
-        statuses += [] if status is None else [status.set_revision]
-    known = max(statuses, default=0) >= segment.revision
+    statuses = filter(None, (extent_status(context, extent) for extent in segment.in_sync()))
+    known = max((status.set_revision for status in statuses), default=0) >= segment.revision
     return {e: s for e, s in changes.items() if known or s is not LegState.IN_SYNC}
 
 
@@ -151,17 +156,15 @@ def _report_changes(
     """
     written = {leg.extent: leg.written_bytes for leg in reported.legs}
     for extent, state in changes.items():
-        disk = context.records.disk_of(extent)
-        where = extent if disk is None else disk_name(disk)
-        what = f"volume {volume.name}, {segment_name(volume, segment)}: the leg on {where}"
+        what = _leg_name(context, volume, segment, extent)
         if state is LegState.IN_SYNC:
             context.event(Severity.INFO, "leg-in-sync", volume.id, f"{what} is in sync")
-            for job in rebuild_jobs(context, volume, extent):
+            for job in _rebuild_jobs(context, volume, extent):
                 context.end_job(job, f"redundancy restored{_written_note(written.get(extent, 0))}")
         elif state is LegState.JOINING:
             # A short resync may end before it is first reported; it still gets a job.
-            if not rebuild_jobs(context, volume, extent):
-                start_rebuild(context, volume, segment, extent)
+            if not _rebuild_jobs(context, volume, extent):
+                _start_rebuild(context, volume, segment, extent)
         elif state is LegState.FAILED or not surplus:
             why = "failed" if state is LegState.FAILED else "fell behind"
             context.event(Severity.WARNING, "leg-lost", volume.id, f"{what} {why}")
@@ -177,12 +180,12 @@ def _track_rebuilds(
         if (
             recovering
             and status.extent in behind
-            and not rebuild_jobs(context, volume, status.extent)
+            and not _rebuild_jobs(context, volume, status.extent)
         ):
-            start_rebuild(context, volume, segment, status.extent)
+            _start_rebuild(context, volume, segment, status.extent)
 
 
-def start_rebuild(
+def _start_rebuild(
     context: PlanningContext, volume: Volume, segment: Segment, extent: ExtentId
 ) -> None:
     context.start_job(
@@ -204,12 +207,75 @@ def _written_note(written_bytes: int) -> str:
     return f"; {format_size(written_bytes)} were written to it" if written_bytes else ""
 
 
-def rebuild_jobs(context: PlanningContext, volume: Volume, extent: ExtentId) -> list[Job]:
+def _rebuild_jobs(context: PlanningContext, volume: Volume, extent: ExtentId) -> list[Job]:
     return [
         job
         for job in context.running_jobs(JobKind.REBUILD, subject=volume.id)
         if job.extent == extent
     ]
+
+
+def end_rebuilds(context: PlanningContext, volume: Volume, extents: Iterable[ExtentId]) -> None:
+    """Fails the rebuild jobs of legs that are no longer needed."""
+    for extent in extents:
+        for job in _rebuild_jobs(context, volume, extent):
+            context.fail_job(job, ConflictError("the leg is no longer needed"))
+
+
+# --- adding and removing legs -------------------------------------------------------------
+
+
+def add_leg(
+    context: PlanningContext,
+    volume: Volume,
+    segment: Segment,
+    placed: PlacedExtent,
+    *,
+    event: str,
+    text: str,
+    replaces: ExtentId | None = None,
+) -> Volume:
+    """Adds a leg to the segment, emits an event of this kind and text, and returns the volume.
+
+    The leg that it `replaces` is released at once, so its data must not be needed.
+    """
+    extent = context.new_extent(volume, segment.index, placed)
+    state = LegState.REBUILDING if segment.initialised else LegState.IN_SYNC
+    new = Leg(extent=extent.id, state=state, since_s=context.wall_s, transport=volume.transport)
+    legs = (*segment.legs, new)
+    if replaces is not None:
+        legs = tuple(new if leg.extent == replaces else leg for leg in segment.legs)
+        context.release_extent(replaces)
+    volume = context.put_segment(volume, msgspec.structs.replace(segment, legs=legs))
+    if segment.initialised and volume.attachment is not None:
+        _start_rebuild(context, volume, segment, extent.id)
+    message = f"volume {volume.name}, {segment_name(volume, segment)}: {text}"
+    context.event(Severity.INFO, event, volume.id, message)
+    return volume
+
+
+def remove_leg(context: PlanningContext, volume: Volume, index: int, extent: ExtentId) -> None:
+    """Removes a leg that is out of sync and has been replaced."""
+    volume = context.records.volumes[volume.id]
+    segment = volume.segment(index)
+    report_removal(context, volume, segment, extent)
+    context.release_extent(extent)
+    rest = tuple(leg for leg in segment.legs if leg.extent != extent)
+    context.put_segment(volume, msgspec.structs.replace(segment, legs=rest))
+    end_rebuilds(context, volume, [extent])
+
+
+def report_removal(
+    context: PlanningContext, volume: Volume, segment: Segment, extent: ExtentId
+) -> None:
+    message = f"{_leg_name(context, volume, segment, extent)} is no longer used"
+    context.event(Severity.INFO, "leg-moved", volume.id, message)
+
+
+def _leg_name(context: PlanningContext, volume: Volume, segment: Segment, extent: ExtentId) -> str:
+    disk = context.records.disk_of(extent)
+    where = extent if disk is None else disk_name(disk)
+    return f"volume {volume.name}, {segment_name(volume, segment)}: the leg on {where}"
 
 
 # --- replacing lost legs ------------------------------------------------------------------
@@ -273,7 +339,8 @@ def is_lost(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg
         return False
     if not LAYOUTS[volume.layout_of(segment)].redundant and segment.initialised:
         return False
-    return is_gone(context, leg.extent) or _is_unwritten_on_leaving_disk(context, segment, leg)
+    moves_without_copy = not segment.initialised and needs_migration(context, leg.extent)
+    return moves_without_copy or is_gone(context, leg.extent)
 
 
 def _may_be_needed(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:
@@ -284,11 +351,6 @@ def _may_be_needed(context: PlanningContext, volume: Volume, segment: Segment, l
     status = leg_statuses(context, volume).get(leg.extent)
     is_member = status is not None and status.condition in (LegCondition.ACTIVE, LegCondition.HELD)
     return is_member or not is_readable(context, segment)
-
-
-def _is_unwritten_on_leaving_disk(context: PlanningContext, segment: Segment, leg: Leg) -> bool:
-    disk = context.records.disk_of(leg.extent)
-    return not segment.initialised and disk is not None and context.is_evacuating(disk)
 
 
 def is_gone(context: PlanningContext, extent: ExtentId) -> bool:
@@ -323,22 +385,6 @@ def _disk_has_vanished(context: PlanningContext, extent: ExtentId) -> bool:
     return unseen and disk is not None and not context.records.nodes[disk.node].unseen
 
 
-def remove_leg(context: PlanningContext, volume: Volume, index: int, extent: ExtentId) -> None:
-    """Removes a leg that is out of sync and has been replaced."""
-    volume = context.records.volumes[volume.id]
-    segment = volume.segment(index)
-    disk = context.records.disk_of(extent)
-    where = extent if disk is None else disk_name(disk)
-    context.release_extent(extent)
-    rest = tuple(leg for leg in segment.legs if leg.extent != extent)
-    context.put_segment(volume, msgspec.structs.replace(segment, legs=rest))
-    for job in rebuild_jobs(context, volume, extent):
-        context.fail_job(job, ConflictError("the leg is no longer needed"))
-    name = segment_name(volume, segment)
-    message = f"volume {volume.name}, {name}: the leg on {where} is no longer used"
-    context.event(Severity.INFO, "leg-moved", volume.id, message)
-
-
 def _replace(
     context: PlanningContext,
     volume: Volume,
@@ -354,36 +400,20 @@ def _replace(
         return
     context.started.add(lost)
     rebuilds[placed.disk] += 1
-    extent = context.new_extent(volume, segment.index, placed)
-    state = LegState.REBUILDING if segment.initialised else LegState.IN_SYNC
-    new = Leg(extent=extent.id, state=state, since_s=context.wall_s, transport=volume.transport)
-    legs = tuple(new if leg.extent == lost else leg for leg in segment.legs)
-    context.release_extent(lost)
-    context.put_segment(volume, msgspec.structs.replace(segment, legs=legs))
-    for job in rebuild_jobs(context, volume, lost):
+    for job in _rebuild_jobs(context, volume, lost):
         context.fail_job(job, DeviceError("the leg was lost and is rebuilt elsewhere"))
-    if segment.initialised and volume.attachment is not None:
-        start_rebuild(context, volume, segment, extent.id)
-    disk = context.records.disks[placed.disk]
-    name = segment_name(volume, segment)
-    message = f"volume {volume.name}, {name}: a lost leg is rebuilt on {disk_name(disk)}"
-    context.event(Severity.INFO, "leg-replaced", volume.id, message)
+    text = f"a lost leg is rebuilt on {disk_name(context.records.disks[placed.disk])}"
+    add_leg(context, volume, segment, placed, event="leg-replaced", text=text, replaces=lost)
 
 
 # --- limiting rebuilds per disk -----------------------------------------------------------
 
 
-class Rebuilds(msgspec.Struct, frozen=True):
-    """The legs that may be rebuilt now, and the resulting number of rebuilds on each disk."""
+def admitted_rebuilds(context: PlanningContext) -> dict[ExtentId, set[DiskId]]:
+    """Returns the legs that the copy budget allows to be rebuilt now, each with the disks involved.
 
-    legs: frozenset[ExtentId]
-    load: dict[DiskId, int]
-
-
-def admitted_rebuilds(context: PlanningContext) -> Rebuilds:
-    """Chooses the legs that may be rebuilt now, so that no disk serves more rebuilds than the
-    policy allows. Running rebuilds continue. Next come the segments with the fewest legs in sync,
-    and among them those whose disks have the longest backlog.
+    Running rebuilds continue. Next come the segments with the fewest legs in sync, and among them
+    those whose disks have the longest backlog.
     """
     waiting = {
         leg.extent: (volume, segment, leg, disks_of(context, {leg.extent, *segment.in_sync()}))
@@ -397,15 +427,9 @@ def admitted_rebuilds(context: PlanningContext) -> Rebuilds:
         is_new = not _recovering(context, volume, segment, leg)
         return is_new, _urgency(segment), sorted(-left_to_do[disk] for disk in disks), extent
 
-    load: dict[DiskId, int] = {}
-    admitted = []
-    for extent in sorted(waiting, key=order):
-        disks = waiting[extent][-1]
-        if all(load.get(disk, 0) < context.policy.rebuilds_per_disk for disk in disks):
-            admitted.append(extent)
-            for disk in disks:
-                load[disk] = load.get(disk, 0) + 1
-    return Rebuilds(frozenset(admitted), load)
+    budget = CopyBudget(context)
+    queue = ((extent, waiting[extent][-1]) for extent in sorted(waiting, key=order))
+    return {extent: disks for extent, disks in queue if budget.take(disks)}
 
 
 def _can_be_rebuilt(context: PlanningContext, leg: Leg) -> bool:
@@ -420,10 +444,6 @@ def _can_be_rebuilt(context: PlanningContext, leg: Leg) -> bool:
         and node is not None
         and context.node_status[node].online
     )
-
-
-def disks_of(context: PlanningContext, extents: Iterable[ExtentId]) -> set[DiskId]:
-    return {extent.disk for e in extents if (extent := context.records.extents.get(e))}
 
 
 def _recovering(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:

@@ -8,8 +8,10 @@ from collections.abc import Collection
 
 import msgspec
 
-from vastskyd.manager.rules.redundancy import Rebuilds, admitted_rebuilds, disks_of
+from vastskyd.manager.rules.copy_budget import CopyBudget, disks_of
+from vastskyd.manager.rules.redundancy import admitted_rebuilds
 from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.leg_status import active_legs
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -28,8 +30,8 @@ from vastskyd.model.errors import (
     VastskyError,
     from_code,
 )
-from vastskyd.model.ids import DiskId, VolumeId
-from vastskyd.model.state.reported_state import LegCondition, ScrubState, ScrubStatus, SegmentStatus
+from vastskyd.model.ids import DiskId, ExtentId, VolumeId
+from vastskyd.model.state.reported_state import ScrubState, ScrubStatus, SegmentStatus
 from vastskyd.model.units import format_size
 
 # A segment that cannot be scrubbed for this long is skipped.
@@ -118,24 +120,19 @@ def scrub_wait_left_s(context: PlanningContext, scrub: Scrub | None) -> float:
     return scrub.waits_since_s + WAIT_MAX_S - context.wall_s
 
 
-def admitted_scrubs(context: PlanningContext, rebuilds: Rebuilds) -> frozenset[VolumeId]:
+def admitted_scrubs(
+    context: PlanningContext, rebuilds: dict[ExtentId, set[DiskId]]
+) -> frozenset[VolumeId]:
     """Returns the volumes whose next segment may be scrubbed now. A scrub counts as a rebuild of
     its disks, and rebuilds have priority. Running scrubs continue as long as no rebuild needs their
     disks."""
     waiting = [
-        (_scrub_status(context, volume) is None, volume.id)
+        (_scrub_status(context, volume) is None, volume.id, _disks(context, volume))
         for volume in context.volumes()
         if volume.scrub is not None and not _obstacle(context, volume, volume.scrub)
     ]
-    load = dict(rebuilds.load)
-    admitted = []
-    for _, volume_id in sorted(waiting):
-        disks = _disks(context, context.records.volumes[volume_id])
-        if all(load.get(disk, 0) < context.policy.rebuilds_per_disk for disk in disks):
-            admitted.append(volume_id)
-            for disk in disks:
-                load[disk] = load.get(disk, 0) + 1
-    return frozenset(admitted)
+    budget = CopyBudget(context, rebuilds.values())
+    return frozenset(volume_id for _, volume_id, disks in sorted(waiting) if budget.take(disks))
 
 
 def _disks(context: PlanningContext, volume: Volume) -> set[DiskId]:
@@ -160,7 +157,7 @@ def _obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
     reported = _segment_status(context, volume, scrub)
     good = set(segment.in_sync())
     if reported is not None:  # without a report yet, a running scrub continues
-        good &= {leg.extent for leg in reported.legs if leg.condition is LegCondition.ACTIVE}
+        good &= active_legs(reported.legs)
     if len(good) == len(segment.legs):
         return ""
     of = f"{len(good)} of {len(segment.legs)}"

@@ -1,5 +1,7 @@
 """Finds what nodes report about a volume and its legs."""
 
+from collections.abc import Iterable
+
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -7,7 +9,13 @@ from vastskyd.model.cluster.records import SERVING, Attachment, Segment, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import spare_legs
-from vastskyd.model.state.reported_state import LegCondition, LegStatus, VolumeStatus
+from vastskyd.model.state.reported_state import (
+    ExtentCondition,
+    ExtentStatus,
+    LegCondition,
+    LegStatus,
+    VolumeStatus,
+)
 
 
 def required_segments(volume: Volume) -> tuple[Segment, ...]:
@@ -25,6 +33,10 @@ def leg_statuses(context: PlanningContext, volume: Volume) -> dict[ExtentId, Leg
     if status is None:
         return {}
     return {leg.extent: leg for s in status.segments for leg in (*s.legs, *s.change)}
+
+
+def active_legs(statuses: Iterable[LegStatus]) -> set[ExtentId]:
+    return {leg.extent for leg in statuses if leg.condition is LegCondition.ACTIVE}
 
 
 def volume_status(context: PlanningContext, volume: Volume) -> VolumeStatus | None:
@@ -49,6 +61,24 @@ def reachable(context: PlanningContext, extent: ExtentId) -> bool:
     return disk is not None and disk.state in SERVING and context.node_status[disk.node].online
 
 
+def extent_status(context: PlanningContext, extent: ExtentId) -> ExtentStatus | None:
+    node = context.node_of(extent)
+    return None if node is None else context.node_status.extent(node, extent)
+
+
+def is_ready(context: PlanningContext, extent: ExtentId) -> bool:
+    """Returns whether the extent is reachable, and its host reports it as ready."""
+    status = extent_status(context, extent)
+    ready = status is not None and status.condition is ExtentCondition.READY
+    return ready and reachable(context, extent)
+
+
+def needs_migration(context: PlanningContext, extent: ExtentId) -> bool:
+    """Returns whether the extent is on a disk that is being evacuated."""
+    disk = context.records.disk_of(extent)
+    return disk is not None and context.is_evacuating(disk)
+
+
 def reachable_spare_legs(context: PlanningContext, segment: Segment) -> int:
     """Returns how many more reachable in-sync legs the segment has than its data needs."""
     return spare_legs(segment, sum(reachable(context, extent) for extent in segment.in_sync()))
@@ -67,8 +97,7 @@ def recorded_legs(context: PlanningContext, segment: Segment) -> set[ExtentId]:
     return {
         leg.extent
         for leg in segment.all_legs()
-        if (node := context.node_of(leg.extent)) is not None
-        and (status := context.node_status.extent(node, leg.extent)) is not None
+        if (status := extent_status(context, leg.extent)) is not None
         and status.set_revision >= segment.revision
     }
 
