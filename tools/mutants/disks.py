@@ -89,7 +89,7 @@ MUTANTS = (
     mutant(
         "wipe-ready-too-soon",
         "an extent that is being wiped is reported ready",
-        "vastskyd/storage/extent_status.py",
+        "vastskyd/storage/extents.py",
         (
             "ExtentRecordState.PREPARING: ExtentCondition.PREPARING,",
             "ExtentRecordState.PREPARING: ExtentCondition.READY,",
@@ -109,7 +109,7 @@ MUTANTS = (
     mutant(
         "wipe-gone-too-soon",
         "an extent that is being wiped is reported gone",
-        "vastskyd/storage/extent_status.py",
+        "vastskyd/storage/extents.py",
         (
             "ExtentRecordState.WIPING: ExtentCondition.WIPING,",
             "ExtentRecordState.WIPING: ExtentCondition.GONE,",

@@ -4,7 +4,7 @@ was lost."""
 from tools.mutants.mutant import mutant
 
 _STORAGE = "vastskyd/storage/service.py"
-_SPECS = "vastskyd/storage/extent_specs.py"
+_SPECS = "vastskyd/storage/extents.py"
 _AS_WANTED = "and export == wanted"
 _AS_WANTED_BUT = "and __import__('msgspec').structs.replace(export, {}) == wanted"
 _WISHES = "vastskyd/storage/extent_metadata.py"
@@ -91,7 +91,7 @@ MUTANTS = (
     mutant(
         "epoch-local-stack-unfenced",
         "an extent counts as fenced while a stack of this very host stands on it",
-        "vastskyd/storage/extent_status.py",
+        "vastskyd/storage/extents.py",
         ("epoch=min(record.epoch, in_use.get(spec.id, record.epoch)),", "epoch=record.epoch,"),
         f"{_ROLE}::test_locally_used_extent_is_not_exported",
     ),

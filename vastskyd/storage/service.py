@@ -38,8 +38,15 @@ from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage.background_zeroing import BackgroundZeroing
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 from vastskyd.storage.extent_metadata import find, with_specs
-from vastskyd.storage.extent_specs import dm_name, is_uncached, is_wanted, wanted_export
-from vastskyd.storage.extent_status import extent_status, local_legs, pool_extent_status
+from vastskyd.storage.extents import (
+    dm_name,
+    extent_status,
+    is_uncached,
+    is_wanted,
+    local_legs,
+    pool_extent_status,
+    wanted_export,
+)
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.smart_monitor import SmartMonitor
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES, Wiper

@@ -1,10 +1,16 @@
-"""Derives the reported state of extents from their records, devices and exports."""
+"""Derives an extent's device and export from its desired state, and the status to report."""
 
 from vastskyd.model.cluster.records import Transport
-from vastskyd.model.device_names import LegName, parse_extent_uuid
-from vastskyd.model.ids import ExtentId
+from vastskyd.model.device_names import (
+    LegName,
+    clone_extent_dm_name,
+    export_name,
+    extent_dm_name,
+    parse_extent_uuid,
+)
+from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
-from vastskyd.model.state.desired_state import ExtentSpec
+from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
 from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.ports.transport import Export
@@ -15,6 +21,35 @@ CONDITIONS = {
     ExtentRecordState.READY: ExtentCondition.READY,
     ExtentRecordState.WIPING: ExtentCondition.WIPING,
 }
+
+
+def is_uncached(spec: ExtentSpec) -> bool:
+    """Returns whether a head writes through the cache of its local disk. Parity requires that, and
+    with a remote leg each write already waits until it is durable there."""
+    return spec.recovery.parity is not None or len({leg.node for leg in spec.recovery.legs}) > 1
+
+
+def dm_name(spec: ExtentSpec) -> str:
+    return clone_extent_dm_name(spec.id) if spec.in_pool else extent_dm_name(spec.id)
+
+
+def wanted_export(spec: ExtentSpec, head: NodeId) -> Export:
+    return Export(
+        head=head,
+        extent=spec.id,
+        epoch=spec.epoch,
+        name=export_name(spec.id, spec.export_key),
+        transport=spec.transport,
+        sector_bytes=spec.sector_bytes,
+    )
+
+
+def is_wanted(export: Export, spec: ExtentSpec) -> bool:
+    return (
+        spec.presence is ExtentPresence.PRESENT
+        and spec.head is not None
+        and export == wanted_export(spec, spec.head)
+    )
 
 
 def local_legs(devices: tuple[DmDevice, ...]) -> dict[ExtentId, int]:
