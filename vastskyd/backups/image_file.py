@@ -6,6 +6,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from vastskyd.directories import sync_directory
 from vastskyd.model.errors import DeviceError, ExistsError
 from vastskyd.model.units import MIB
 
@@ -42,11 +43,7 @@ def new_image(path: Path, size_bytes: int) -> Iterator[Callable[[int, bytes], No
             file.flush()
             os.fsync(file.fileno())
         part.rename(path)
-        directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        sync_directory(path.parent)
     except OSError as error:
         raise DeviceError(
             f"cannot write {path}: {error.strerror}", hint="choose another location"

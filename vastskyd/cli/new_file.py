@@ -10,7 +10,7 @@ from typing import IO
 
 import click
 
-from vastskyd.store.identity_file import sync_directory
+from vastskyd.directories import sync_directory
 
 
 @contextmanager

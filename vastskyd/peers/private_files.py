@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
+from vastskyd.directories import sync_directory
 from vastskyd.model.errors import DeviceError, NoSpaceError, VastskyError
 
 TEMPORARY: Final = ".new"
@@ -23,7 +24,7 @@ def write(directory: Path, texts: Mapping[str, str]) -> None:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         for name, text in texts.items():
             _write_temporary(directory / (name + TEMPORARY), text)
-        _sync(directory)
+        sync_directory(directory)
     except OSError as error:
         for name in texts:
             with contextlib.suppress(OSError):  # only the first error is reported
@@ -56,7 +57,7 @@ def replace_link(path: Path, target: str | Path) -> None:
         temporary.unlink(missing_ok=True)
         temporary.symlink_to(target)
         temporary.replace(path)
-        _sync(path.parent)
+        sync_directory(path.parent)
     except OSError as error:
         raise _as_vastsky_error(path.parent, error) from error
 
@@ -65,7 +66,7 @@ def _replace(directory: Path, names: Mapping[str, str] | list[str]) -> None:
     try:
         for name in names:
             (directory / (name + TEMPORARY)).replace(directory / name)
-        _sync(directory)
+        sync_directory(directory)
     except OSError as error:
         raise _as_vastsky_error(directory, error) from error
 
@@ -78,15 +79,6 @@ def _write_temporary(path: Path, text: str) -> None:
         file.write(text)
         file.flush()
         os.fsync(file.fileno())
-
-
-def _sync(directory: Path) -> None:
-    """Makes new names in the directory durable."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _as_vastsky_error(directory: Path, error: OSError) -> VastskyError:

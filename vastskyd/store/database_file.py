@@ -9,10 +9,11 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.directories import sync_directory
 from vastskyd.model.cluster.manager_records import Access
 from vastskyd.model.errors import DECODE_ERRORS, DeviceError, NotFoundError
 from vastskyd.store.database_copy import read_copy
-from vastskyd.store.identity_file import sync_directory, write_json
+from vastskyd.store.identity_file import write_json
 from vastskyd.store.new_database import Records, write_database
 from vastskyd.store.sqlite import SqliteStore
 

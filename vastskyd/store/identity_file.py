@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 
+from vastskyd.directories import sync_directory
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, DeviceError
 
@@ -58,12 +59,3 @@ def write_json(path: Path, record: msgspec.Struct, mode: int) -> None:
             f"{path}: cannot be written: {error.strerror}",
             hint=f"free some space, and check that {state_dir} is writable: `df {state_dir}`",
         ) from error
-
-
-def sync_directory(directory: Path) -> None:
-    """Makes the names in a directory durable, after a file was created or renamed."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from vastskyd.directories import sync_directory
 from vastskyd.model.errors import (
     ConflictError,
     DamagedError,
@@ -21,7 +22,6 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.units import KIB
-from vastskyd.store.identity_file import sync_directory
 
 _BUSY_TIMEOUT_S = 5.0
 _SPACE_TO_OPEN_BYTES = 64 * KIB

@@ -14,12 +14,13 @@ import time
 from pathlib import Path
 from typing import Final, NoReturn
 
+from vastskyd.directories import sync_directory
 from vastskyd.model.protocol import object_units
 from vastskyd.model.protocol.object_units import UnitSettings
 from vastskyd.objects.cluster.unit import mounted_volume, read_settings, reporting
 from vastskyd.objects.errors import ConfigError
 from vastskyd.objects.index.database import TRUST_S
-from vastskyd.objects.program.directory import lock_directory, sync_directory
+from vastskyd.objects.program.directory import lock_directory
 
 ROLE: Final = "objects"
 DATABASE: Final = "postgres"

@@ -8,9 +8,10 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.directories import sync_directory
 from vastskyd.model.protocol.object_units import SETTINGS_FILE, UnitSettings
 from vastskyd.objects.errors import ConfigError, StoreError
-from vastskyd.objects.program.directory import lock_directory, sync_directory
+from vastskyd.objects.program.directory import lock_directory
 
 _INDEX_ID_FILE: Final = "index-id"
 

@@ -16,6 +16,7 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from vastskyd.directories import sync_directory
 from vastskyd.objects.errors import (
     CommitUnknownError,
     ConfigError,
@@ -26,7 +27,6 @@ from vastskyd.objects.errors import (
 )
 from vastskyd.objects.index import schema, sqlite_space
 from vastskyd.objects.index.database import Args, Row, Session, T, entry_end
-from vastskyd.objects.sets.file_format import sync_directory
 from vastskyd.objects.threads import Threads
 
 FILE_NAME: Final = "index.sqlite"
@@ -143,7 +143,7 @@ class SqliteDatabase:
             # Closing a descriptor of an existing database would drop this process's POSIX locks.
             if not self._path.exists():
                 self._path.touch(0o600)
-                sync_directory(str(self._path.parent))
+                sync_directory(self._path.parent)
             sqlite_space.release_reserve_if_full(self._path)
             for _ in range(2):
                 self._sessions.append(_Session(self._path, self._wait_s))

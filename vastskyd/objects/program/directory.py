@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.directories import sync_directory
 from vastskyd.objects.config import AccessKey
 from vastskyd.objects.errors import ConfigError
 
@@ -96,11 +97,3 @@ def _access_key(profile: configparser.SectionProxy) -> AccessKey:
         "name": profile.name,
     }
     return msgspec.convert(fields, AccessKey)
-
-
-def sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

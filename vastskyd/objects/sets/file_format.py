@@ -16,6 +16,7 @@ from typing import Final
 
 from awscrt.checksums import crc32c
 
+from vastskyd.directories import sync_directory
 from vastskyd.objects.errors import CorruptError
 
 BLOCK_BYTES: Final = 256 * 1024
@@ -42,14 +43,6 @@ def created_ms(name: str) -> int:
 
 def relative_path(name: str) -> str:
     return f"{name[-3]}/{name[-2:]}/{name}"
-
-
-def sync_directory(path: str) -> None:
-    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
 
 
 def _seed(name: str, block: int) -> int:

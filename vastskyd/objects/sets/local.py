@@ -16,10 +16,11 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, TypeVar
 
+from vastskyd.directories import sync_directory
 from vastskyd.objects.config import StoreOptions
 from vastskyd.objects.errors import ConfigError, CorruptError, NoSpaceError, UnavailableError
 from vastskyd.objects.sets import file_format
-from vastskyd.objects.sets.file_format import FileWriter, sync_directory
+from vastskyd.objects.sets.file_format import FileWriter
 from vastskyd.objects.threads import Threads
 
 log = logging.getLogger(__name__)
@@ -76,7 +77,7 @@ class LocalSet:
         check_mount(self.directory, self._options)
         token = 1 + secrets.randbits(62)
         os.mkdir(self.directory / f"{self._candidate}{token}", 0o700)
-        sync_directory(str(self.directory))
+        sync_directory(self.directory)
         return token
 
     def adopt(self, token: int) -> None:
@@ -85,7 +86,7 @@ class LocalSet:
             with contextlib.suppress(FileNotFoundError):  # another worker was faster
                 if path.name == f"{self._candidate}{token}":
                     path.rename(self.root)
-                    sync_directory(str(self.directory))
+                    sync_directory(self.directory)
                 else:
                     path.rmdir()
         self.is_present = self._has_root()

@@ -17,13 +17,13 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from vastskyd.directories import sync_directory
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.ports.transport import Runner
 from vastskyd.store.etcd.gateway import Gateway, Json, encoded
 from vastskyd.store.etcd.lead import LEADER
-from vastskyd.store.identity_file import sync_directory
 
 log = logging.getLogger(__name__)
 
