@@ -4,7 +4,7 @@ import os
 from typing import TypeVar
 
 from vastskyd.cli.client import Client
-from vastskyd.cli.commands.volume.local_attach import this_head
+from vastskyd.cli.commands.volume.arguments import this_head
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import NodeId

@@ -8,13 +8,13 @@ import msgspec
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.volume.arguments import (
     ask_snapshot,
+    ask_volume,
     complete_name,
     snapshot_argument,
     snapshots_argument,
     split_name,
 )
 from vastskyd.cli.commands.volume.delete import delete_all
-from vastskyd.cli.commands.volume.local_attach import ask_volume
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, print_accepted, start_jobs

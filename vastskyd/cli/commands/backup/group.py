@@ -20,7 +20,7 @@ from vastskyd.cli.commands.backup.extract import extract
 from vastskyd.cli.commands.backup.schedule import schedule
 from vastskyd.cli.commands.backup.target import ask_targets
 from vastskyd.cli.commands.backup.target import target as target_group
-from vastskyd.cli.commands.volume.local_attach import ask_volume
+from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.completion import backup_names, head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, start_job, start_jobs

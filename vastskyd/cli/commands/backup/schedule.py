@@ -8,7 +8,7 @@ import click
 import msgspec
 
 from vastskyd.cli.commands.backup.arguments import to_option, volume_argument
-from vastskyd.cli.commands.volume.local_attach import ask_volume
+from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import print_accepted
 from vastskyd.cli.options import (

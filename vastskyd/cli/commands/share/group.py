@@ -13,7 +13,7 @@ from vastskyd.cli.commands.share.common import (
     share_argument,
     standby_heads,
 )
-from vastskyd.cli.commands.volume.local_attach import ask_volume
+from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_now, check_request, start_job

@@ -1,18 +1,20 @@
-"""Defines the arguments that name volumes and snapshots. A snapshot is VOLUME@SNAPSHOT."""
+"""Defines and looks up the arguments that name volumes, snapshots (VOLUME@SNAPSHOT) and heads."""
 
 from typing import TYPE_CHECKING, TypeVar
 
 import click
 
-from vastskyd.cli.commands.volume.local_attach import ask_volume
 from vastskyd.cli.completion import (
     snapshot_names,
     volume_and_snapshot_names,
     volume_names,
 )
 from vastskyd.cli.options import not_empty
-from vastskyd.model.api import views
-from vastskyd.model.errors import NotFoundError
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.keys import load_hint
+from vastskyd.model.cluster.records import Role
+from vastskyd.model.errors import ConflictError, InvalidError, NotFoundError
+from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
@@ -79,6 +81,16 @@ until_argument = click.argument(
 )
 
 
+def ask_volume(client: "Client", name: str) -> views.VolumeView:
+    found = client.ask(requests.ListVolumes(volume=name), views.VolumeList).volumes
+    if len(found) != 1:
+        raise NotFoundError(
+            f"there is no volume {name!r}",
+            hint="`vastskyctl volume list` shows the cluster's volumes",
+        )
+    return found[0]
+
+
 def ask_snapshot(client: "Client", name: str) -> views.SnapshotView:
     volume, snapshot = split_name(name)
     view = ask_volume(client, volume)
@@ -89,3 +101,27 @@ def ask_snapshot(client: "Client", name: str) -> views.SnapshotView:
             hint=f"`vastskyctl snapshot list {view.name}` lists its snapshots",
         )
     return found
+
+
+def this_head(client: "Client") -> NodeId:
+    """Returns this host's name. Raises InvalidError if it is not a head."""
+    here = client.ask(requests.ShowLocal(), views.LocalView)
+    if here.node and Role.HEAD not in here.roles:
+        nodes = client.ask(requests.ListNodes(), views.NodeList).nodes
+        heads = ", ".join(each.id for each in nodes if Role.HEAD in each.roles)
+        raise InvalidError(
+            f"cannot attach a volume here: this host ({here.node}) does not have the head role",
+            hint=f"specify a head: {heads}" if heads else "`vastskyctl node list` shows the roles",
+        )
+    return NodeId(here.node)
+
+
+def check_head(client: "Client", head: str, key_id: str) -> None:
+    """Checks the head of a volume that has yet to be created, which a dry run cannot do."""
+    for node in client.ask(requests.ListNodes(node=head), views.NodeList).nodes:
+        if Role.HEAD not in node.roles:
+            raise ConflictError(
+                f"{head} does not have the head role", hint="`vastskyctl node list` shows the roles"
+            )
+        if key_id and node.state == "online" and key_id not in node.key_ids:
+            raise ConflictError(f"{head} lacks the volume's key {key_id}", hint=load_hint(head))

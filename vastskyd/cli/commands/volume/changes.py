@@ -4,8 +4,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import snapshot_argument, split_name, until_argument
-from vastskyd.cli.commands.volume.local_attach import ask_volume
+from vastskyd.cli.commands.volume.arguments import (
+    ask_volume,
+    snapshot_argument,
+    split_name,
+    until_argument,
+)
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import json_option
 from vastskyd.cli.output.table import Column, print_table

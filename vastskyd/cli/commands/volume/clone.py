@@ -5,8 +5,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import any_name_argument, split_name
-from vastskyd.cli.commands.volume.local_attach import ask_volume, check_head, this_head
+from vastskyd.cli.commands.volume.arguments import (
+    any_name_argument,
+    ask_volume,
+    check_head,
+    split_name,
+    this_head,
+)
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import job_error, report_end, start_job, wait_visibly

@@ -6,8 +6,12 @@ from typing import TYPE_CHECKING
 import click
 
 from vastskyd.cli.batch import Batch
-from vastskyd.cli.commands.volume.arguments import any_names_argument, ask_snapshot, split_name
-from vastskyd.cli.commands.volume.local_attach import ask_volume
+from vastskyd.cli.commands.volume.arguments import (
+    any_names_argument,
+    ask_snapshot,
+    ask_volume,
+    split_name,
+)
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, start_jobs
 from vastskyd.cli.options import (

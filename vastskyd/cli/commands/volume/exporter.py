@@ -8,9 +8,8 @@ from typing import IO, TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import ask_snapshot, split_name
+from vastskyd.cli.commands.volume.arguments import ask_snapshot, ask_volume, split_name
 from vastskyd.cli.commands.volume.changes import ask_changes
-from vastskyd.cli.commands.volume.local_attach import ask_volume
 from vastskyd.cli.job_wait import run_quietly
 from vastskyd.cli.output.text import say
 from vastskyd.model.api import requests, views

@@ -9,12 +9,14 @@ from vastskyd.cli.commands.volume.arguments import (
     any_name_argument,
     any_names_argument,
     ask_snapshot,
+    ask_volume,
+    check_head,
     name_argument,
     names_argument,
     split_name,
+    this_head,
 )
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
-from vastskyd.cli.commands.volume.local_attach import ask_volume, check_head, this_head
 from vastskyd.cli.completion import class_names, head_names, node_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import (

@@ -2,7 +2,7 @@
 
 import click
 
-from vastskyd.cli.commands.volume.local_attach import ask_volume
+from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 import click
 
+from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import ask_job, job_error
@@ -16,12 +17,10 @@ from vastskyd.cli.options import duration_s, json_option, not_empty, option
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
-from vastskyd.model.cluster.keys import load_hint
-from vastskyd.model.cluster.records import AttachmentState, Role, VolumeState
+from vastskyd.model.cluster.records import AttachmentState, VolumeState
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
-    InvalidError,
     NotFoundError,
     UnreachableError,
 )
@@ -191,40 +190,6 @@ def _ask_manager(query: Callable[[], T]) -> T:
         return query()
     except ConflictError as error:
         raise UnreachableError(error.message, hint=error.hint) from error
-
-
-def ask_volume(client: "Client", name: str) -> views.VolumeView:
-    found = client.ask(requests.ListVolumes(volume=name), views.VolumeList).volumes
-    if len(found) != 1:
-        raise NotFoundError(
-            f"there is no volume {name!r}",
-            hint="`vastskyctl volume list` shows the cluster's volumes",
-        )
-    return found[0]
-
-
-def this_head(client: "Client") -> NodeId:
-    """Returns this host's name. Raises InvalidError if it is not a head."""
-    here = client.ask(requests.ShowLocal(), views.LocalView)
-    if here.node and Role.HEAD not in here.roles:
-        nodes = client.ask(requests.ListNodes(), views.NodeList).nodes
-        heads = ", ".join(each.id for each in nodes if Role.HEAD in each.roles)
-        raise InvalidError(
-            f"cannot attach a volume here: this host ({here.node}) does not have the head role",
-            hint=f"specify a head: {heads}" if heads else "`vastskyctl node list` shows the roles",
-        )
-    return NodeId(here.node)
-
-
-def check_head(client: "Client", head: str, key_id: str) -> None:
-    """Checks the head of a volume that has yet to be created, which a dry run cannot do."""
-    for node in client.ask(requests.ListNodes(node=head), views.NodeList).nodes:
-        if Role.HEAD not in node.roles:
-            raise ConflictError(
-                f"{head} does not have the head role", hint="`vastskyctl node list` shows the roles"
-            )
-        if key_id and node.state == "online" and key_id not in node.key_ids:
-            raise ConflictError(f"{head} lacks the volume's key {key_id}", hint=load_hint(head))
 
 
 def _local(client: "Client") -> views.LocalView:

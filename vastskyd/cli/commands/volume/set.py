@@ -4,9 +4,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import name_argument
+from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
 from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_count, legs_option
-from vastskyd.cli.commands.volume.local_attach import ask_volume
 from vastskyd.cli.completion import class_names, head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_settings, send_settings, start_job
