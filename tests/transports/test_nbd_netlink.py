@@ -13,7 +13,7 @@ from vastskyd.model.device_names import PathName
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.transports.nbd import initiator, netlink
-from vastskyd.transports.nbd.handshake import Negotiated, ServerFlag
+from vastskyd.transports.nbd.handshake import Negotiated
 from vastskyd.transports.nbd.netlink import Attribute, Command
 
 
@@ -70,14 +70,12 @@ def test_a_connection_is_handed_over_with_all_that_was_negotiated(
 
     monkeypatch.setattr(netlink, "connect", connect)
     path = PathName(ExtentId("1" * 16), 3, 0)
-    flags = ServerFlag.SEND_FLUSH | ServerFlag.SEND_FUA | 1
+    flags = 0b1101  # NBD_FLAG_HAS_FLAGS, NBD_FLAG_SEND_FLUSH and NBD_FLAG_SEND_FUA
     with socket.socket() as ours:
         family = netlink.Family(30, {})
         end = Endpoint(network=0, address="127.0.0.1", port=1, sector_bytes=4096)
         to = initiator._To(end, "x", Encryption.NONE, NodeId("s1"), "", 3, Path("/nowhere"))
-        assert (
-            initiator._hand_over(family, ours, Negotiated(1 << 20, int(flags), 512), path, to) == 5
-        )
+        assert initiator._hand_over(family, ours, Negotiated(1 << 20, flags, 512), path, to) == 5
     (connection,) = handed
     assert (connection.block_bytes, connection.timeout_s) == (4096, 3)
     assert connection.server_flags == flags

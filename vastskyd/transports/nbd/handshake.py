@@ -8,7 +8,7 @@ import socket
 import ssl
 import struct
 from collections.abc import Callable
-from enum import IntEnum, IntFlag
+from enum import IntEnum
 
 import msgspec
 
@@ -48,12 +48,6 @@ class Reply(IntEnum):
 class Info(IntEnum):
     EXPORT = 0
     BLOCK_SIZE = 3
-
-
-class ServerFlag(IntFlag):
-    READ_ONLY = 1 << 1
-    SEND_FLUSH = 1 << 2
-    SEND_FUA = 1 << 3
 
 
 class Negotiated(msgspec.Struct, frozen=True):
