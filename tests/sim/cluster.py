@@ -47,10 +47,10 @@ from vastskyd.simulator.cluster import OpenIssuer as OpenIssuer  # noqa: PLC0414
 from vastskyd.simulator.faults import FaultPlan
 from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.pool import ThinTable
 from vastskyd.simulator.kernel.disks import FakeMedia
-from vastskyd.simulator.kernel.dm import DmBlock
 from vastskyd.simulator.kernel.nbd import NbdBlock
-from vastskyd.simulator.kernel.pool import ThinTable
 from vastskyd.simulator.world import PLAIN_HARDWARE, Hardware, World
 
 T = TypeVar("T")

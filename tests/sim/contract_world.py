@@ -26,10 +26,10 @@ from vastskyd.ports.transport import Export, ExportServer, Target
 from vastskyd.ports.use_servers import UseServers
 from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, Op, Patch, pieces
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.pool import FakePool
 from vastskyd.simulator.kernel.disks import DiskBlock, FakeMedia
-from vastskyd.simulator.kernel.dm import DmBlock
 from vastskyd.simulator.kernel.host import UDEV_S, FakeHost
-from vastskyd.simulator.kernel.pool import FakePool
 from vastskyd.simulator.kernel.write_cache import WriteCache
 from vastskyd.simulator.world import World
 

@@ -10,7 +10,7 @@ from tests.sim.served_storm import ServedStorm
 from tests.sim.shared_storm import SharedStorm
 from tests.sim.storm import ParityStorm, Storm
 from vastskyd.simulator.backup_targets import StoredBackup
-from vastskyd.simulator.kernel.cipher import KEY_BITS, decrypted
+from vastskyd.simulator.kernel.devicemapper.cipher import KEY_BITS, decrypted
 
 
 def plaintext(cluster: SimCluster) -> list[str]:

@@ -27,8 +27,8 @@ from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import AttachmentState, DiskState, LegState, Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator.kernel.dm import DmBlock
-from vastskyd.simulator.kernel.pool import FakePool, Mode
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.pool import FakePool, Mode
 from vastskyd.simulator.loop import EPOCH_S
 
 ANYWHERE = ""

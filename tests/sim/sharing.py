@@ -14,7 +14,7 @@ from vastskyd.model.device_names import volume_dm_name
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.cluster import Shape
-from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 
 # No user is the manager, so that each can fail on its own.
 HEADS: Shape = {

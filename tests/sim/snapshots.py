@@ -12,8 +12,8 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.device_names import snapshot_dm_name
 from vastskyd.simulator.kernel.blocks import Bio, Op
-from vastskyd.simulator.kernel.cipher import UNWRITTEN
-from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.cipher import UNWRITTEN
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 
 if TYPE_CHECKING:
     from tests.sim.cluster import SimCluster

@@ -13,7 +13,7 @@ from vastskyd.model.device_names import ChangeName
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 
 N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
 FAULT = "misaligned direct I/O"

@@ -29,7 +29,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError, NoSpaceError
 from vastskyd.model.state.backup_state import RunInput
 from vastskyd.model.units import GIB, MIB
-from vastskyd.simulator.kernel.pools import FakeThinPools
+from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 
 COMPARE = requests.VerifyBackups(volume="v", compare=True)
 

@@ -33,7 +33,7 @@ from vastskyd.manager.service import Manager
 from vastskyd.model.api import requests
 from vastskyd.model.errors import CancelledError, DeviceError, InvalidError
 from vastskyd.model.units import MIB
-from vastskyd.simulator.kernel.pools import FakeThinPools
+from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 
 pytestmark = pytest.mark.long
 

@@ -16,7 +16,7 @@ from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.units import KIB, MIB
 from vastskyd.simulator.cluster import Shape
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
-from vastskyd.simulator.kernel.dm import CipherTable
+from vastskyd.simulator.kernel.devicemapper.dm import CipherTable
 
 
 def run(body: Callable[[Rig], Awaitable[None]], shape: Shape = HEADS) -> None:

@@ -22,9 +22,9 @@ from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.units import MIB, TIB
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
-from vastskyd.simulator.kernel.crypt import FakeCrypt, header, is_header
+from vastskyd.simulator.kernel.devicemapper.crypt import FakeCrypt, header, is_header
+from vastskyd.simulator.kernel.devicemapper.dm import CipherTable
 from vastskyd.simulator.kernel.disks import FakeMedia
-from vastskyd.simulator.kernel.dm import CipherTable
 
 HEAD, MANAGER = NodeId("h2"), NodeId("h1")
 

@@ -16,7 +16,7 @@ from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.devicemapper import MultipathStatus
 from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.blocks import PowerLostError
-from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 from vastskyd.simulator.kernel.host import FakeHost
 from vastskyd.simulator.world import World
 

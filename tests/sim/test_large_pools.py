@@ -16,7 +16,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.units import GIB, KIB, MIB, TIB
-from vastskyd.simulator.kernel import pool_metadata
+from vastskyd.simulator.kernel.devicemapper import pool_metadata
 
 
 async def fill_metadata(cluster: SimCluster, monkeypatch: pytest.MonkeyPatch) -> None:

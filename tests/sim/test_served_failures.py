@@ -33,7 +33,7 @@ from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.kernel.blocks import Bio, IoError, Op
-from vastskyd.simulator.kernel.dm import FakeDm
+from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
 
 N1, N2 = NodeId("n1"), NodeId("n2")
 

@@ -297,7 +297,9 @@ def test_program_does_not_continue_after_a_failed_flush(monkeypatch: pytest.Monk
 
     async def body(rig: Rig) -> None:
         await rig.start("h1", "h2")
-        monkeypatch.setattr("vastskyd.simulator.kernel.dm.FakeDm._flush", staticmethod(fails))
+        monkeypatch.setattr(
+            "vastskyd.simulator.kernel.devicemapper.dm.FakeDm._flush", staticmethod(fails)
+        )
         await rig.cluster.do(move("h2"))
         await rig.programs["h2"].proceeds()
         assert rig.programs["h1"].is_dead

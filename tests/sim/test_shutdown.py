@@ -12,7 +12,7 @@ from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.md import MemberState
 from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.blocks import PowerLostError
-from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 from vastskyd.simulator.world import World
 
 USER = "opened by tail (pid 9)"

@@ -18,7 +18,7 @@ from vastskyd.model.api.changed_ranges import RangeCollector
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
-from vastskyd.simulator.kernel import pools
+from vastskyd.simulator.kernel.devicemapper import pools
 
 SIZE = 900 * MIB
 WRITTEN = (0, 1, 7, 450, 899)

@@ -36,8 +36,8 @@ from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.protocol.levels import adapt
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import KIB, MIB
+from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 from vastskyd.simulator.kernel.md import FakeMd
-from vastskyd.simulator.kernel.pools import FakeThinPools
 
 # --- old contents stay hidden -------------------------------------------------------------------
 

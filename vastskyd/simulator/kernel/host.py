@@ -14,17 +14,17 @@ from vastskyd.model.ids import NodeId
 from vastskyd.simulator.backup_targets import FakeRun
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, KernelState, Op, PowerLostError
-from vastskyd.simulator.kernel.cipher import UNWRITTEN
 from vastskyd.simulator.kernel.contents import Contents
-from vastskyd.simulator.kernel.copies import FakeCopyDm
-from vastskyd.simulator.kernel.crypt import FakeCrypt
+from vastskyd.simulator.kernel.devicemapper.cipher import UNWRITTEN
+from vastskyd.simulator.kernel.devicemapper.copies import FakeCopyDm
+from vastskyd.simulator.kernel.devicemapper.crypt import FakeCrypt
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
-from vastskyd.simulator.kernel.dm import DmBlock
 from vastskyd.simulator.kernel.export_server import Network, ServerProcess
 from vastskyd.simulator.kernel.exports import FakeExports
 from vastskyd.simulator.kernel.nbd import FakeNbd
 from vastskyd.simulator.kernel.parity_md import FakeParityMd
-from vastskyd.simulator.kernel.pools import FakeThinPools
 from vastskyd.simulator.kernel.smart import FakeSmart
 from vastskyd.simulator.kernel.statistics import FakeBlockStatistics
 from vastskyd.simulator.kernel.use_servers import FakeUseServers

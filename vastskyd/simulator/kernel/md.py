@@ -25,7 +25,7 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
     pieces,
 )
-from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 from vastskyd.simulator.kernel.parity import ParityArray
 from vastskyd.simulator.kernel.raid1 import BITMAP_GRAIN, Raid1Array
 

@@ -7,7 +7,7 @@ from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.block_counters import BlockCounters
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import IoTotals, KernelState
-from vastskyd.simulator.kernel.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 
 
 class FakeBlockStatistics:

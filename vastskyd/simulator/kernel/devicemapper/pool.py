@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import islice
 
-from vastskyd.simulator.kernel import pool_metadata
 from vastskyd.simulator.kernel.blocks import (
     Bio,
     Block,
@@ -18,8 +17,9 @@ from vastskyd.simulator.kernel.blocks import (
     hole_before,
     up_to,
 )
-from vastskyd.simulator.kernel.mirror import HeldError
-from vastskyd.simulator.kernel.pool_metadata import PoolMetadata, ThinDevice
+from vastskyd.simulator.kernel.devicemapper import pool_metadata
+from vastskyd.simulator.kernel.devicemapper.mirror import HeldError
+from vastskyd.simulator.kernel.devicemapper.pool_metadata import PoolMetadata, ThinDevice
 from vastskyd.simulator.loop import Signal
 
 COMMIT_S = 1.0

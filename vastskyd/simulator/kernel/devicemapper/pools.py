@@ -25,7 +25,6 @@ from vastskyd.ports.thin_pools import (
     PoolUsage,
 )
 from vastskyd.simulator.faults import Door
-from vastskyd.simulator.kernel import pool_metadata
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
     Bio,
@@ -35,9 +34,20 @@ from vastskyd.simulator.kernel.blocks import (
     Op,
     grains,
 )
-from vastskyd.simulator.kernel.dm import DmBlock, ErrorTable, FakeDm, LinearTable, Table
-from vastskyd.simulator.kernel.pool import FakePool, Mode, ThinTable
-from vastskyd.simulator.kernel.pool_metadata import METADATA_GRAIN, PoolMetadata, ThinDevice
+from vastskyd.simulator.kernel.devicemapper import pool_metadata
+from vastskyd.simulator.kernel.devicemapper.dm import (
+    DmBlock,
+    ErrorTable,
+    FakeDm,
+    LinearTable,
+    Table,
+)
+from vastskyd.simulator.kernel.devicemapper.pool import FakePool, Mode, ThinTable
+from vastskyd.simulator.kernel.devicemapper.pool_metadata import (
+    METADATA_GRAIN,
+    PoolMetadata,
+    ThinDevice,
+)
 from vastskyd.simulator.loop import EPOCH_S
 
 SUSPEND_TIMEOUT_S = 5.0

@@ -30,10 +30,10 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
     up_to,
 )
-from vastskyd.simulator.kernel.cipher import decrypted, encrypted
-from vastskyd.simulator.kernel.mirror import FakeMirror, HeldError
+from vastskyd.simulator.kernel.devicemapper.cipher import decrypted, encrypted
+from vastskyd.simulator.kernel.devicemapper.mirror import FakeMirror, HeldError
+from vastskyd.simulator.kernel.devicemapper.pool import FakePool, ThinTable
 from vastskyd.simulator.kernel.nbd import NbdBlock
-from vastskyd.simulator.kernel.pool import FakePool, ThinTable
 from vastskyd.simulator.loop import Signal
 
 REMOVE_TIMEOUT_S = 2.0

@@ -4,8 +4,8 @@ from vastskyd.model.device_names import ChangeName
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.devicemapper import CopyStatus
-from vastskyd.simulator.kernel.mirror import FakeMirror, MirrorLeg
-from vastskyd.simulator.kernel.mirrors import FakeMirrorDm
+from vastskyd.simulator.kernel.devicemapper.mirror import FakeMirror, MirrorLeg
+from vastskyd.simulator.kernel.devicemapper.mirrors import FakeMirrorDm
 
 
 class FakeCopyDm(FakeMirrorDm):
