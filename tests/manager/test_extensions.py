@@ -46,7 +46,8 @@ def test_rule_names_are_unique() -> None:
 
 def test_gateways_depend_on_the_addresses_of_hosts() -> None:
     records = Transaction(cluster((IN, IN)))
-    serving = Serving(initiators=(), store=StorePart(store=VOLUME, number=0, port=19200))
+    part = StorePart(store=VOLUME, number=0, port=19200)
+    serving = Serving(initiators=(), user="", secret="", store=part)
     records.put(replace(records.volumes[VOLUME], serving=serving))
     node = records.nodes[HEAD]
     assert [*OBJECTS.dependents(records, (node, replace(node, addresses=("10.0.0.8",))))] == [

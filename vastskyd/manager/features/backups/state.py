@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 import msgspec
 
-from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.backups import (
     REPOSITORIES_MAX,
@@ -243,12 +242,3 @@ def find_target(context: PlanningContext, name: str) -> BackupTarget:
     if target is None:
         raise NotFoundError(f"there is no backup target {name[:100]}", hint=known)
     return target
-
-
-def has_readers(volume: Volume) -> bool:
-    """Returns whether clones or a backup need the volume on a head, even if it is detached."""
-    return volume.backup_source is not None or has_clones(volume)
-
-
-def readers_of(volume: Volume) -> str:
-    return "its clones" if has_clones(volume) else "a backup"
