@@ -127,7 +127,7 @@ def _with_options(
     clone = msgspec.structs.replace(
         clone, size_bytes=size_bytes, labels=labels, for_guest=for_guest
     )
-    check_volume(context, clone, ("layout", "labels"))
+    check_volume(context, clone, ("layout",))
     return clone
 
 

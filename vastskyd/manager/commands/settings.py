@@ -18,10 +18,7 @@ from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import check_heads, check_support
-from vastskyd.manager.state.volumes import (
-    check_detached,
-    check_name_free,
-)
+from vastskyd.manager.state.volumes import check_detached, check_name_free
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.records import Role, Severity, Volume
@@ -38,7 +35,7 @@ def check_volume(context: PlanningContext, volume: Volume, changed: Collection[s
     Other fields are not checked, so that a setting which cannot take effect blocks no unrelated
     request. Turning a setting off needs no check.
     """
-    for name, check in _CHECKS:
+    for name, check in _CHECKS.items():
         if name in changed and getattr(volume, name):
             check(context, volume)
     check_support(context, volume)
@@ -161,16 +158,16 @@ def check_guest_sectors(context: PlanningContext, volume: Volume) -> None:
         )
 
 
-_CHECKS: Final[tuple[tuple[str, Callable[[PlanningContext, Volume], None]], ...]] = (
-    ("transport", check_volume_transport),
-    ("layout", lambda context, volume: check_layout(context, volume.layout)),
-    ("standby", _check_standby),
-    ("disk_class", check_volume_class),
-    ("local_copy", check_local_copy),
-    ("shared", check_shared),
-    ("cache", check_cache),
-    ("for_guest", check_guest_sectors),
-)
+_CHECKS: Final[Mapping[str, Callable[[PlanningContext, Volume], None]]] = {
+    "transport": check_volume_transport,
+    "layout": lambda context, volume: check_layout(context, volume.layout),
+    "standby": _check_standby,
+    "disk_class": check_volume_class,
+    "local_copy": check_local_copy,
+    "shared": check_shared,
+    "cache": check_cache,
+    "for_guest": check_guest_sectors,
+}
 
 SETTERS: Final[Mapping[type[Record], Callable[[PlanningContext, Any], None]]] = {
     requests.SetShared: set_shared,
