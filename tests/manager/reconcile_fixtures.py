@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import msgspec
 from msgspec.structs import replace
 
+from vastskyd.manager.job_table import JOB_TYPES
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
@@ -148,6 +149,7 @@ def new_context(state: ClusterState, node_status: NodeStatuses) -> PlanningConte
         Transaction(state), node_status, Policy(), 0.0, 0.0,
         lambda digits: f"{next(tokens):0{digits}x}",
         answered={node: 0.0 for node, known in node_status.items() if known.online},
+        job_types=JOB_TYPES,
     )  # fmt: skip
 
 

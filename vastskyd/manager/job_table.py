@@ -7,11 +7,18 @@ from vastskyd.manager.commands import jobs
 from vastskyd.manager.commands.managers import cancel_change
 from vastskyd.manager.derived import job_progress as progress
 from vastskyd.manager.derived.job_progress import of_volume
+from vastskyd.manager.rules.attachment_states import refuse_detach
 from vastskyd.manager.rules.balance import cancel_moves
-from vastskyd.manager.rules.disk_retirement import cancel_retirement, retirement_progress
+from vastskyd.manager.rules.disk_retirement import (
+    cancel_retirement,
+    follow_retirement,
+    retirement_progress,
+)
+from vastskyd.manager.rules.growth import follow_growth
 from vastskyd.manager.rules.managers import change_progress
+from vastskyd.manager.rules.pools import follow_snapshot_job
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.job_types import JobType
+from vastskyd.manager.state.extension import JobType, Phase
 from vastskyd.model.cluster.jobs import JobKind
 
 DELETE_REFUSAL: Final = "a deletion cannot be cancelled"
@@ -21,13 +28,15 @@ JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
         progress.enrol_progress,
         "an enrolment cannot be cancelled: its host may have started writing",
     ),
-    JobKind.RETIRE: JobType(retirement_progress, cancel_retirement),
+    JobKind.RETIRE: JobType(retirement_progress, cancel_retirement, follow_retirement, Phase.LEGS),
     JobKind.CREATE: JobType(of_volume(progress.create_progress), jobs.cancel_create),
     JobKind.DELETE: JobType(of_volume(progress.delete_progress), DELETE_REFUSAL),
     JobKind.ATTACH: JobType(of_volume(progress.attachment_progress), jobs.cancel_attach),
     JobKind.DETACH: JobType(
         of_volume(progress.attachment_progress),
         "a detach cannot be cancelled: its head may have started; attach it again",
+        refuse_detach,
+        Phase.ATTACHMENTS,
     ),
     JobKind.REBUILD: JobType(
         of_volume(progress.rebuild_progress),
@@ -41,10 +50,14 @@ JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
     ),
     JobKind.REBALANCE: JobType(progress.move_progress, cancel_moves),
     JobKind.RELOCATE: JobType(progress.move_progress, cancel_moves),
-    JobKind.GROW: JobType(of_volume(progress.grow_progress), jobs.cancel_growth),
+    JobKind.GROW: JobType(
+        of_volume(progress.grow_progress), jobs.cancel_growth, follow_growth, Phase.VOLUMES
+    ),
     JobKind.SNAPSHOT: JobType(
         of_volume(progress.snapshot_progress),
         "a snapshot cannot be cancelled, but it can be deleted",
+        follow_snapshot_job,
+        Phase.VOLUMES,
     ),
     JobKind.CLONE: JobType(
         of_volume(progress.copy_progress),

@@ -123,10 +123,9 @@ def _confirm(context: PlanningContext, volume: Volume) -> Job:
     if volume.journals and any(segment.layout for segment in volume.segments):
         total_bytes = missing_bytes(context, volume)
         return context.start_job(JobKind.CHANGE, volume.id, volume.name, total_bytes=total_bytes)
-    job = context.start_job(JobKind.CHANGE, volume.id, volume.name)
     later = ", and gets more when storage hosts are added" if volume.auto_legs else ""
-    context.end_job(job, f"volume {volume.name} has {described(volume)} already{later}")
-    return context.records.jobs[job.id]
+    outcome = f"volume {volume.name} has {described(volume)} already{later}"
+    return context.instant_job(JobKind.CHANGE, volume.id, volume.name, outcome)
 
 
 def _place(context: PlanningContext, volume: Volume, *, more_copies: bool) -> None:

@@ -43,10 +43,9 @@ def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
 def _repeated(context: PlanningContext, volume: Volume) -> Job:
     for job in context.running_jobs(JobKind.GROW, subject=volume.id):
         return job
-    job = context.start_job(JobKind.GROW, volume.id, volume.name)
     size = format_unrounded(volume.usable_bytes)
-    context.end_job(job, f"volume {volume.name} has {size} already")
-    return context.records.jobs[job.id]
+    outcome = f"volume {volume.name} has {size} already"
+    return context.instant_job(JobKind.GROW, volume.id, volume.name, outcome)
 
 
 def _queue(context: PlanningContext, clone: Volume, size_bytes: int) -> None:

@@ -9,7 +9,7 @@ from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.growth import give_up_growth
 from vastskyd.manager.rules.scrub import cancel_scrub
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.job_types import CANCELLED
+from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.pools import is_growing
 from vastskyd.manager.state.uses import has_devices
 from vastskyd.model.api.requests import CancelJob, ResumeNode

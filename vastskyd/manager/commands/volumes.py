@@ -143,9 +143,8 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
     check_detached(volume)
     check_no_clones(context, volume)
     delete_detached(context, volume)
-    job = context.start_job(JobKind.DELETE, volume.id, volume.name)
-    context.end_job(job, f"volume {volume.name} deleted; its extents are being wiped")
-    return context.records.jobs[job.id]
+    outcome = f"volume {volume.name} deleted; its extents are being wiped"
+    return context.instant_job(JobKind.DELETE, volume.id, volume.name, outcome)
 
 
 def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
@@ -279,9 +278,8 @@ def detach_volume(context: PlanningContext, request: DetachVolume) -> Job:
     if request.head:
         head, attachment = context.records.node(request.head).id, volume.user_attachment()
         if attachment is None or attachment.head != head:
-            job = context.start_job(JobKind.DETACH, volume.id, volume.name)
-            context.end_job(job, f"volume {volume.name} is not attached on {head}")
-            return context.records.jobs[job.id]
+            outcome = f"volume {volume.name} is not attached on {head}"
+            return context.instant_job(JobKind.DETACH, volume.id, volume.name, outcome)
     return detach(context, volume)
 
 

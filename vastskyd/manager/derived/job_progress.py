@@ -17,7 +17,7 @@ from vastskyd.manager.rules.maintenance import maintenance_progress
 from vastskyd.manager.rules.scrub import scrub_progress
 from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.job_types import Progress
+from vastskyd.manager.state.extension import Progress
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
 from vastskyd.manager.state.marks import new_legs, targets_of
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report

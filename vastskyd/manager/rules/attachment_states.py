@@ -431,10 +431,6 @@ def _detaching(context: PlanningContext, volume: Volume, attachment: Attachment)
         _fail_late_detach(context, volume, attachment, jobs)
 
 
-def refuse_detaches(context: PlanningContext) -> None:
-    context.follow_jobs(refuse_detach, JobKind.DETACH)
-
-
 def _refusal_of(detach: Job) -> str:
     """Returns who keeps the volume open; empty unless a head has refused the detach. A running
     detach job stores no other message."""

@@ -18,7 +18,7 @@ from vastskyd.manager.state.absences import describe_absences, is_down
 from vastskyd.manager.state.balancing import Sweep
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.disk_classes import is_outside_class
-from vastskyd.manager.state.job_types import CANCELLED
+from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.marks import has_marks, moving_segments, targets_of
 from vastskyd.manager.state.shortage import join_names

@@ -9,7 +9,7 @@ import msgspec
 from vastskyd.manager.rules.disk_discovery import remember_retired
 from vastskyd.manager.rules.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.job_types import CANCELLED
+from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
@@ -115,10 +115,6 @@ def host_hint(node: NodeId, volumes_only_on: list[str]) -> str:
         f"wait for {node}; or, if it is permanently lost, delete the volumes that were lost with "
         f"it: `vastskyctl volume delete {volumes_only_on[0]}`"
     )
-
-
-def follow_retirements(context: PlanningContext) -> None:
-    context.follow_jobs(follow_retirement, JobKind.RETIRE)
 
 
 def follow_retirement(context: PlanningContext, job: Job) -> None:

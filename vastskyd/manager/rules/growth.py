@@ -110,7 +110,6 @@ def grow_volumes(context: PlanningContext) -> None:
     for volume in context.volumes():
         if volume.growing and _move_lost_legs(context, volume):
             _finish_if_ready(context, context.records.volumes[volume.id])
-    context.follow_jobs(follow_growth, JobKind.GROW)
 
 
 def follow_growth(context: PlanningContext, job: Job) -> None:

@@ -124,7 +124,6 @@ def follow_pools(context: PlanningContext) -> None:
         for snapshot in volume.pool.snapshots:
             if snapshot.device in volume.pool.pending:
                 _follow_snapshot(context, context.records.volumes[volume.id], snapshot, report)
-    context.follow_jobs(follow_snapshot_job, JobKind.SNAPSHOT)
 
 
 def _record_steps(context: PlanningContext, volume: Volume, pool: Pool, report: PoolReport) -> None:

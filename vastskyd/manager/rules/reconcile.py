@@ -10,14 +10,13 @@ from itertools import chain
 import msgspec
 
 from vastskyd.manager.rules.attachment import fail_over
-from vastskyd.manager.rules.attachment_states import follow_attachments, refuse_detaches
+from vastskyd.manager.rules.attachment_states import follow_attachments
 from vastskyd.manager.rules.balance import balance, follow_classes
 from vastskyd.manager.rules.caches import follow_caches, restart_after_cache_loss
 from vastskyd.manager.rules.clones import follow_clones
 from vastskyd.manager.rules.copy_changes import change_copies, described
 from vastskyd.manager.rules.detached_repair import repair_detached
 from vastskyd.manager.rules.disk_discovery import follow_candidates
-from vastskyd.manager.rules.disk_retirement import follow_retirements
 from vastskyd.manager.rules.disks import follow_disks, follow_extents, follow_moved_disks
 from vastskyd.manager.rules.encryption import record_headers
 from vastskyd.manager.rules.growth import grow_volumes
@@ -39,7 +38,7 @@ from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
 from vastskyd.manager.state.extension import Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
 from vastskyd.manager.state.new_segments import extent_bytes
-from vastskyd.model.cluster.jobs import JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import ExtentState, FailureDomain, Severity, Volume, VolumeState
 from vastskyd.model.units import format_size
@@ -77,11 +76,28 @@ def reconcile(context: PlanningContext, skipped: Collection[str] = ()) -> None:
 
 def _phases(context: PlanningContext, skipped: Collection[str]) -> Iterator[list[_Rule]]:
     """Yields the rules of each phase that may run now."""
-    tables = (_RULES, *(each.rules for each in context.extensions))
+    tables = (_RULES, _job_rules(context), *(each.rules for each in context.extensions))
     deferred = _AFTER_FIRST_REPORTS if awaited_hosts(context) else ()
     for phase in Phase:
         rules = (rule for each in tables for rule in each.get(phase, ()) if phase not in deferred)
         yield [rule for rule in rules if rule not in deferred and rule.__name__ not in skipped]
+
+
+def _job_rules(context: PlanningContext) -> Mapping[Phase, tuple[_Rule, ...]]:
+    """Returns one rule for each job kind, so that a broken one does not stop other kinds."""
+    rules: dict[Phase, tuple[_Rule, ...]] = {}
+    for kind, each in context.job_types.items():
+        if each.follow is not None:
+            rules[each.phase] = (*rules.get(each.phase, ()), _job_rule(kind, each.follow))
+    return rules
+
+
+def _job_rule(kind: JobKind, follow: Callable[[PlanningContext, Job], None]) -> _Rule:
+    def rule(context: PlanningContext) -> None:
+        context.follow_jobs(follow, kind)
+
+    rule.__name__ = f"follow_{kind}_jobs"
+    return rule
 
 
 def _apply(rule: _Rule, context: PlanningContext) -> None:
@@ -181,7 +197,6 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
         follow_uses,
         begin_hand_overs,
         follow_shared_attach_jobs,
-        refuse_detaches,
     ),
     Phase.SERVICES: (record_file_systems,),
     Phase.LEGS: (
@@ -195,7 +210,6 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
         follow_classes,
         balance,
         repair_detached,
-        follow_retirements,
     ),
     Phase.SCRUBS: (follow_scrubs, start_due_scrubs),
     Phase.JOBS: (finish_manager_changes,),

@@ -90,7 +90,7 @@ def _follow_attach(context: PlanningContext, volume: Volume, use: Use) -> None:
 
 
 def _follow_detach(context: PlanningContext, volume: Volume, use: Use) -> None:
-    """Keeps a use whose device is open. `refuse_detaches` then fails the jobs with a message."""
+    """Keeps a use whose device is open. `refuse_detach` then fails the jobs with a message."""
     status = use_status(context, volume, use)
     jobs = [
         job

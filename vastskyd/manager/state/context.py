@@ -7,9 +7,8 @@ import msgspec
 
 from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX, Transaction
-from vastskyd.manager.state.extension import Extension
+from vastskyd.manager.state.extension import Extension, JobType
 from vastskyd.manager.state.free_spaces import FreeSpaces, UsableSpaces, location
-from vastskyd.manager.state.job_types import JobType
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.placement import (

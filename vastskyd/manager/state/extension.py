@@ -1,4 +1,4 @@
-"""Defines what a feature on top of volumes can add to the manager."""
+"""Defines phases, job types, and what a feature on top of volumes can add to the manager."""
 
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
@@ -7,10 +7,9 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
-from vastskyd.manager.state.job_types import JobType
 from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.model.api.views import Problem, VolumeView
-from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.metrics import Metric, Steps
@@ -35,6 +34,26 @@ class Phase(Enum):
     LEGS = auto()
     SCRUBS = auto()
     JOBS = auto()
+
+
+CANCELLED = "it was cancelled"
+
+Progress = tuple[int, str]
+"""The bytes that are done, and the current activity or obstacle."""
+
+
+class JobType(msgspec.Struct, Generic[C], frozen=True):
+    """The functions for the running jobs of one kind. manager/job_table.py has examples."""
+
+    progress: Callable[[C, Job], Progress]
+    cancel: Callable[[C, Job], None] | str
+    """Stops the work and fails the job with CancelledError, or raises ConflictError. A string is
+    the refusal for a kind that can never be cancelled."""
+    follow: Callable[[C, Job], None] | None = None
+    """Advances or ends the job; a VastskyError fails it. None if a rule ends the job as part of
+    its other work."""
+    phase: Phase = Phase.JOBS
+    """`follow` runs in this phase, between the block layer's rules and those of features."""
 
 
 class Evidence(msgspec.Struct, frozen=True):

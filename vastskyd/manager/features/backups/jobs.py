@@ -17,7 +17,7 @@ from vastskyd.manager.features.backups.tasks import (
     rival_on,
 )
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.job_types import CANCELLED, JobType, Progress
+from vastskyd.manager.state.extension import CANCELLED, JobType, Progress
 from vastskyd.manager.state.pool_growth import stall_note
 from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.waiting import waiting_for_nodes

@@ -13,7 +13,7 @@ from vastskyd.manager.features.objects.state import part_name, store_of
 from vastskyd.manager.features.objects.status import current_report, part_state
 from vastskyd.manager.job_table import DELETE_REFUSAL
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.job_types import JobType, Progress
+from vastskyd.manager.state.extension import JobType, Progress
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import (
     Volume,

@@ -5,7 +5,7 @@ from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
 from vastskyd.manager.rules.services import attach_new_service
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.job_types import JobType, Progress
+from vastskyd.manager.state.extension import JobType, Phase, Progress
 from vastskyd.manager.state.services import is_stopped, service_report, service_state
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Volume
@@ -31,7 +31,6 @@ def attach_new_share(context: PlanningContext, volume: Volume) -> None:
 
 
 def follow_shares(context: PlanningContext) -> None:
-    context.follow_jobs(_follow_start, JobKind.SHARE)
     context.follow_jobs(_follow_deletion, JobKind.DELETE)
 
 
@@ -95,5 +94,7 @@ JOB_TYPES = {
     JobKind.SHARE: JobType(
         of_volume(_share_progress),
         "the share's settings are stored already; change or delete the share instead",
+        _follow_start,
+        Phase.SERVICES,
     ),
 }
