@@ -47,7 +47,7 @@ def test_every_field_has_a_row() -> None:
 def test_a_setting_is_stored_when_all_others_have_their_defaults(name: str) -> None:
     values = {name: other_value(name)}
     stored = settings_of(msgspec.structs.replace(PLAIN, **values))
-    assert msgspec.msgpack.encode(stored) == msgspec.msgpack.encode(values)
+    assert msgspec.to_builtins(stored) == msgspec.to_builtins(values)
 
 
 @pytest.mark.parametrize("name", BACKED_UP)
