@@ -12,13 +12,13 @@ from vastskyd.dbus.call_limits import MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
 from vastskyd.head import leg_monitor
 from vastskyd.manager.commands import dispatch, join
 from vastskyd.manager.features.objects import creation as store_creation
-from vastskyd.manager.rules import balance
-from vastskyd.manager.state import new_segments
-from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
+from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.guest_disks import GUEST_DISK_MIN_BYTES
-from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
+from vastskyd.manager.state.space import new_segments
+from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES
+from vastskyd.manager.state.space.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
 from vastskyd.model.cluster import network, uses
 from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX
 from vastskyd.model.cluster.layouts import LAYOUTS

@@ -10,8 +10,13 @@ from vastskyd.head.planning.observed import (
     ObservedDevices,
     ObservedLeg,
 )
-from vastskyd.manager.state.capacity import place_volume
-from vastskyd.manager.state.placement import FreeSpace, Location, PlacedSegment, PlacementPolicy
+from vastskyd.manager.state.space.capacity import place_volume
+from vastskyd.manager.state.space.placement import (
+    FreeSpace,
+    Location,
+    PlacedSegment,
+    PlacementPolicy,
+)
 from vastskyd.model.cluster.records import Encryption, FailureDomain, Layout, LegState
 from vastskyd.model.device_names import LegName, PathName, array_uuid
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId

@@ -2,7 +2,12 @@
 
 from hypothesis import strategies as st
 
-from vastskyd.manager.state.placement import FreeSpace, Location, PlacedExtent, PlacementPolicy
+from vastskyd.manager.state.space.placement import (
+    FreeSpace,
+    Location,
+    PlacedExtent,
+    PlacementPolicy,
+)
 from vastskyd.model.cluster.records import FailureDomain
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.ranges import free_ranges

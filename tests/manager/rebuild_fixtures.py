@@ -9,7 +9,7 @@ import msgspec
 from tests.manager.desired_states import desired_states
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
-from vastskyd.manager.rules.redundancy import _allowed_by_disks
+from vastskyd.manager.rules.legs.redundancy import _allowed_by_disks
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses

@@ -25,7 +25,7 @@ from tests.manager.reconcile_fixtures import (
     two_heads,
     volume_of,
 )
-from vastskyd.manager.rules.attachment import attach_on, begin_detach
+from vastskyd.manager.rules.attachment.attach import attach_on, begin_detach
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext

@@ -13,12 +13,12 @@ from tests.tiers import long_except
 from vastskyd.manager.commands.placement import rebalance
 from vastskyd.manager.commands.volumes import create_volume
 from vastskyd.manager.derived.placement_views import placement_notes, plan_rebalance
-from vastskyd.manager.rules import balance
-from vastskyd.manager.rules.move_planner import GAP
+from vastskyd.manager.rules.legs import balance
+from vastskyd.manager.rules.legs.move_planner import GAP
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
-from vastskyd.manager.state.marks import moving_segments, targets_of
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.manager.state.space.marks import moving_segments, targets_of
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import (

@@ -8,13 +8,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.manager.placement_fixtures import ON_HOSTS, failure_domains_of, sizes, spaces
-from vastskyd.manager.state.capacity import (
+from vastskyd.manager.state.space.capacity import (
     VOLUME_MIN_BYTES,
     explain_volume,
     largest_size,
     place_volume,
 )
-from vastskyd.manager.state.placement import SEGMENTS_MAX, FreeSpace, Location, PlacementPolicy
+from vastskyd.manager.state.space.placement import (
+    SEGMENTS_MAX,
+    FreeSpace,
+    Location,
+    PlacementPolicy,
+)
 from vastskyd.model.cluster.records import FailureDomain
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import DiskId, NodeId

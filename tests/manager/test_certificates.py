@@ -5,7 +5,11 @@ from itertools import count
 
 import pytest
 
-from vastskyd.manager.rules.certificates import certificate_problems, note_certificates, renew_ca
+from vastskyd.manager.rules.hosts.certificates import (
+    certificate_problems,
+    note_certificates,
+    renew_ca,
+)
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatuses

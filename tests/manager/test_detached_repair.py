@@ -35,8 +35,8 @@ from vastskyd.head.planning.actions import (
     StopArray,
 )
 from vastskyd.head.planning.assembly import plan_volume
-from vastskyd.manager.rules.attachment import begin_attachment
-from vastskyd.manager.rules.detached_repair import (
+from vastskyd.manager.rules.attachment.attach import begin_attachment
+from vastskyd.manager.rules.attachment.detached_repair import (
     DETACH_S,
     REPAIRS_MAX,
     REST_S,

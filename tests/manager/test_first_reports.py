@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.manager.rebuild_fixtures import World, node_id
-from vastskyd.manager.rules.switch_off import obstacles
+from vastskyd.manager.rules.hosts.switch_off import obstacles
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.cluster.maintenance import Maintenance

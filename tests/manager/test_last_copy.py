@@ -17,8 +17,8 @@ from tests.manager.reconcile_fixtures import (
     head_statuses,
     new_context,
 )
+from vastskyd.manager.rules.legs.redundancy import follow_head, is_lost
 from vastskyd.manager.rules.reconcile import next_timeout_s, reconcile
-from vastskyd.manager.rules.redundancy import follow_head, is_lost
 from vastskyd.manager.state.context import SILENT_S, PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity

@@ -18,12 +18,12 @@ from tests.manager.reconcile_fixtures import (
     volume_of,
 )
 from vastskyd.manager.commands.volumes import attach_volume, create_volume, scrub_volume
-from vastskyd.manager.rules.attachment import next_standby
+from vastskyd.manager.rules.attachment.attach import next_standby
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
-from vastskyd.manager.state.sector_sizes import place_replacement
+from vastskyd.manager.state.space.sector_sizes import place_replacement
 from vastskyd.model.api.requests import AttachVolume, CreateVolume, ScrubVolume
 from vastskyd.model.cluster.records import AttachmentState, Layout
 from vastskyd.model.errors import ConflictError

@@ -15,7 +15,7 @@ from tests.manager.reconcile_fixtures import (
     head_statuses,
     new_context,
 )
-from vastskyd.manager.rules.node_removal import remove
+from vastskyd.manager.rules.hosts.nodes import remove
 from vastskyd.manager.state.context import DEAD_S, PlanningContext
 from vastskyd.model.cluster.records import AttachmentState, LegState
 from vastskyd.model.errors import ConflictError

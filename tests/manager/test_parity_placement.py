@@ -22,10 +22,10 @@ from tests.manager.reconcile_fixtures import (
     new_context,
     report,
 )
-from vastskyd.manager.rules.layout_changes import follow_layout_changes
-from vastskyd.manager.state import placement
+from vastskyd.manager.rules.legs.layout_changes import follow_layout_changes
 from vastskyd.manager.state.cluster_state import Transaction
-from vastskyd.manager.state.placement import FreeSpace, Location, PlacementPolicy, find_places
+from vastskyd.manager.state.space import placement
+from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacementPolicy, find_places
 from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.cluster.records import FailureDomain, Layout, LayoutChange, LegState
 from vastskyd.model.ids import DiskId, NodeId

@@ -18,9 +18,9 @@ from tests.manager.placement_fixtures import (
     sizes,
     spaces,
 )
-from vastskyd.manager.state import placement
-from vastskyd.manager.state.capacity import explain_volume, place_volume
-from vastskyd.manager.state.placement import (
+from vastskyd.manager.state.space import placement
+from vastskyd.manager.state.space.capacity import explain_volume, place_volume
+from vastskyd.manager.state.space.placement import (
     FreeSpace,
     Location,
     PlacedExtent,

@@ -4,10 +4,11 @@ import msgspec
 import pytest
 
 from vastskyd.head.observer import _rounded_up
-from vastskyd.manager.state import pool_growth, pools
+from vastskyd.manager.state import pools
 from vastskyd.manager.state.context import Policy
-from vastskyd.manager.state.placement import POOL_SEGMENTS_MAX
 from vastskyd.manager.state.pools import PoolSpace
+from vastskyd.manager.state.space import pool_growth
+from vastskyd.manager.state.space.placement import POOL_SEGMENTS_MAX
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
     POOL_BLOCK_BYTES,

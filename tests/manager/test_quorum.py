@@ -225,7 +225,7 @@ def messages(model: Model) -> Iterator[Model]:
 
 
 def decide(model: Model) -> Model:
-    """Changes the set as manager/rules/redundancy.py does. Any report can make it smaller; only one
+    """Changes the set as manager/rules/legs/redundancy.py does. Any report can make it smaller; only one
     that reflects the newest desired state can make it larger."""
     if model.heard is None:
         return model

@@ -24,7 +24,7 @@ from tests.manager.rebuild_fixtures import (
     tokens,
 )
 from vastskyd.manager.rebuild.volumes import Rebuilt
-from vastskyd.manager.rules.redundancy import replace_lost_legs
+from vastskyd.manager.rules.legs.redundancy import replace_lost_legs
 from vastskyd.model.cluster.records import (
     DiskState,
     ExtentState,

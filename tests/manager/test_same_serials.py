@@ -7,7 +7,7 @@ import itertools
 
 import pytest
 
-from vastskyd.manager.rules.disk_discovery import forget_retired, why_not_enrolled
+from vastskyd.manager.rules.hosts.disk_discovery import forget_retired, why_not_enrolled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses

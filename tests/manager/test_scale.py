@@ -8,10 +8,10 @@ import pytest
 
 from tests.instructions import Instructions
 from tools.bench.scale import COPIES, DISKS, LENGTH_BYTES, Bench, fill, report_of, with_news
-from vastskyd.manager.rules import balance
+from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state import pending_volumes
 from vastskyd.manager.state.context import Policy
-from vastskyd.manager.state.marks import has_marks
+from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.model.api import requests
 from vastskyd.model.ondisk.disk_metadata import EXTENTS_MAX
 from vastskyd.model.protocol import peer_requests

@@ -13,11 +13,11 @@ from vastskyd.manager.derived.desired_state_builder import (
 )
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.service import Manager
-from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.indexes import Indexes
 from vastskyd.manager.state.pending_volumes import PendingVolumes
+from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.ids import NodeId
 

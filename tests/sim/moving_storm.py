@@ -10,8 +10,8 @@ from tests.sim.cache_storm import CacheStorm
 from tests.sim.lossy_storm import LossyStorm
 from tests.sim.moves import add_disk, all_extents
 from tests.sim.storm import CALM_S, NAMES, ParityStorm, Storm
-from vastskyd.manager.rules.balance import MOVING_JOBS
-from vastskyd.manager.state.marks import has_marks
+from vastskyd.manager.rules.legs.balance import MOVING_JOBS
+from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import VastskyError

@@ -6,7 +6,7 @@ from tests.sim.cluster import (
     SimCluster,
 )
 from tests.sim.fixtures.disks import SPREAD, media_of
-from vastskyd.manager.rules.detached_repair import START_DELAY_S
+from vastskyd.manager.rules.attachment.detached_repair import START_DELAY_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.device_names import VolumeDeviceName

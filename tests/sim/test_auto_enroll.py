@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from tests.sim.cluster import TUNING, SimCluster
 from tests.sim.fixtures.volumes import simulate
-from vastskyd.manager.rules.disk_discovery import TRIES_MAX
+from vastskyd.manager.rules.hosts.disk_discovery import TRIES_MAX
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import JobKind, JobState

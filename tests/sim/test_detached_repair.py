@@ -37,7 +37,7 @@ from tests.sim.put_away import (
 )
 from tests.tiers import Select, long_except, sweep
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
-from vastskyd.manager.rules.detached_repair import REST_S, START_DELAY_S
+from vastskyd.manager.rules.attachment.detached_repair import REST_S, START_DELAY_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import FailureDomain

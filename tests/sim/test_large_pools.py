@@ -100,7 +100,7 @@ def test_largest_volume_gets_snapshots() -> None:
 
     policy = msgspec.structs.replace(shapes.LARGE_POLICY, segment_max_bytes=2 * TIB)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("vastskyd.manager.state.new_segments.SEGMENTS_MAX", 8)
+        patch.setattr("vastskyd.manager.state.space.new_segments.SEGMENTS_MAX", 8)
         shapes.simulate(
             body,
             lambda: shapes.converged(

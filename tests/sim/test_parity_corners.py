@@ -15,7 +15,7 @@ from tests.sim.fixtures.releases import run_older
 from tests.sim.parity import create_parity, fill, hosts_of, parity_cluster
 from tests.sim.shapes import converged, simulate
 from vastskyd.manager.rebuild.settings import with_settings
-from vastskyd.manager.rules import migration
+from vastskyd.manager.rules.legs import migration
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests

@@ -211,7 +211,7 @@ def test_move_within_a_host_gives_way_to_a_repair(use: str) -> None:
 
 
 def test_moves_do_not_use_up_the_heads_for_repairs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("vastskyd.manager.rules.detached_repair.REPAIRS_MAX", 1)
+    monkeypatch.setattr("vastskyd.manager.rules.attachment.detached_repair.REPAIRS_MAX", 1)
 
     async def body(cluster: SimCluster) -> None:
         for name, size_bytes in (("v", 64 * MIB), ("w", 8 * MIB)):

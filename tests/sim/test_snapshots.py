@@ -366,7 +366,7 @@ def test_first_snapshot_is_refused_without_space() -> None:
 
 
 def test_a_schedule_that_cannot_be_kept_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("vastskyd.manager.rules.snapshot_schedule.SNAPSHOTS_MAX", 3)
+    monkeypatch.setattr("vastskyd.manager.rules.pools.snapshot_schedule.SNAPSHOTS_MAX", 3)
 
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, 2, HEAD)

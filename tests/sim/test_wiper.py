@@ -7,7 +7,7 @@ from tests.manager.reconcile_fixtures import ACTIVE, IN, VOLUME, cluster, head_s
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.storage_host import RECOVERY, START_GRAIN, Store, sim, spec
 from tests.sim.fixtures.volumes import simulate
-from vastskyd.manager.state.placement import PlacedExtent
+from vastskyd.manager.state.space.placement import PlacedExtent
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import DiskId
 from vastskyd.model.state.desired_state import ExtentPresence

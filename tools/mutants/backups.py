@@ -10,7 +10,7 @@ MUTANTS = (
     mutant(
         "backup-ignores-repair",
         "later backups inherit data that a scrub has repaired",
-        "vastskyd/manager/rules/scrub.py",
+        "vastskyd/manager/rules/legs/scrub.py",
         ("(status.repaired_bytes or status.undecided_bytes)", "False"),
         f"{_CONTENTS}::test_backup_after_a_repair_has_the_repaired_data",
     ),

@@ -4,7 +4,7 @@ from tools.mutants.mutant import Mutant, mutant
 
 _ACTIONS = "vastskyd/head/planning/actions.py"
 _STORAGE = "vastskyd/storage/service.py"
-_RULES = "vastskyd/manager/rules/caches.py"
+_RULES = "vastskyd/manager/rules/attachment/caches.py"
 _STATE = "vastskyd/manager/state/caches.py"
 _BITMAPS = "vastskyd/kernel/md/lost_writes.py"
 _ON_FILES = "tests/kernel/test_lost_writes.py"

@@ -8,7 +8,7 @@ _WIPING = "vastskyd/storage/wiper.py"
 _WISHES = "vastskyd/storage/extent_metadata.py"
 _TURN = "vastskyd/manager/state/context.py"
 _DISKS = "vastskyd/udev/discovery.py"
-_PLACEMENT = "vastskyd/manager/state/placement.py"
+_PLACEMENT = "vastskyd/manager/state/space/placement.py"
 _PLACED = "tests/manager/test_placement.py"
 
 _ROLE = "tests/sim/test_storage_service.py"
@@ -17,7 +17,7 @@ _WIPES = "tests/sim/test_wiper.py"
 _AUTO = "tests/sim/test_auto_enroll.py"
 _MEMBERS = "vastskyd/storage/enrolled_disks.py"
 _ODD = "tests/sim/test_odd_errors.py"
-_OFFERS = "vastskyd/manager/rules/disk_discovery.py"
+_OFFERS = "vastskyd/manager/rules/hosts/disk_discovery.py"
 _FINDINGS = "tests/sim/test_findings.py"
 _LIFE = "tests/sim/test_cluster.py"
 _SINGLE = "tests/sim/test_single.py"
@@ -129,14 +129,14 @@ MUTANTS = (
     mutant(
         "wipe-all-is-clean",
         "ranges of which nothing is known are taken for zeros",
-        "vastskyd/manager/state/placement.py",
+        "vastskyd/manager/state/space/placement.py",
         ("length_bytes, not self._is_clean(start, length_bytes))", "length_bytes, False)"),
         f"{_WIPES}::test_a_new_volume_reads_as_zeros_whatever_was_on_the_disk",
     ),
     mutant(
         "wipe-unheard-is-clean",
         "an extent that its host never heard of leaves a range taken for zeros",
-        "vastskyd/manager/rules/disks.py",
+        "vastskyd/manager/rules/hosts/disks.py",
         ("    if not extent.wipe_first:\n", "    if extent.length_bytes:\n"),
         f"{_LIFE}::test_only_wiped_ranges_count_as_zeroed",
     ),
@@ -195,14 +195,14 @@ MUTANTS = (
     mutant(
         "apart-any-leg-leaves",
         "of copies that move apart one leaves that did not share a host",
-        "vastskyd/manager/rules/migration.py",
+        "vastskyd/manager/rules/legs/migration.py",
         ("max(legs, key=lambda leg: _rank(context, legs, leg))", "legs[-1]"),
         f"{_SINGLE}::test_adding_hosts_separates_the_copies_so_that_one_may_fail",
     ),
     mutant(
         "apart-moves-for-nothing",
         "copies move though they are no further apart afterwards",
-        "vastskyd/manager/rules/migration.py",
+        "vastskyd/manager/rules/legs/migration.py",
         ("default=(0, 0)) > separation", "default=(0, 0)) >= separation"),
         f"{_SINGLE}::test_copies_never_move_twice",
     ),

@@ -54,7 +54,7 @@ MUTANTS = (
     mutant(
         "transport-all-legs-at-once",
         "a volume in use changes the transport of all of its legs at the same time",
-        "vastskyd/manager/rules/transport_changes.py",
+        "vastskyd/manager/rules/legs/transport_changes.py",
         ("    return frozenset(free[:1])\n", "    return late\n"),
         "tests/sim/test_transports.py::test_one_leg_at_a_time_changes_its_transport",
     ),

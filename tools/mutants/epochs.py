@@ -8,7 +8,7 @@ _SPECS = "vastskyd/storage/extents.py"
 _AS_WANTED = "and export == wanted"
 _AS_WANTED_BUT = "and __import__('msgspec').structs.replace(export, {}) == wanted"
 _WISHES = "vastskyd/storage/extent_metadata.py"
-_MOVING = "vastskyd/manager/rules/attachment.py"
+_MOVING = "vastskyd/manager/rules/attachment/attach.py"
 _PLAN = "vastskyd/manager/rules/reconcile.py"
 _LAYOUT = "vastskyd/head/planning/assembly.py"
 _TEARDOWN = "vastskyd/head/planning/teardown.py"
@@ -167,7 +167,7 @@ MUTANTS = (
     mutant(
         "fence-unfenced-for-one-leg",
         "a volume whose last head could not be fenced is detached with fewer legs fenced",
-        "vastskyd/manager/rules/attachment_states.py",
+        "vastskyd/manager/rules/attachment/states.py",
         (" or not _missing_quorum(context, volume, attachment):", " or True:"),
         f"{_MOVES}::test_volume_is_detached_once_a_recovery_quorum_is_fenced",
     ),
@@ -181,14 +181,14 @@ MUTANTS = (
     mutant(
         "fence-any-epoch-counts",
         "a leg counts as fenced whatever epoch its disk has",
-        "vastskyd/manager/rules/attachment_states.py",
+        "vastskyd/manager/rules/attachment/states.py",
         ("            and status.epoch >= epoch\n", ""),
         f"{_MOVES}::test_while_the_old_head_is_being_fenced_no_head_has_the_volume",
     ),
     mutant(
         "fence-not-waited-for",
         "legs that could be fenced are not waited for",
-        "vastskyd/manager/rules/attachment_states.py",
+        "vastskyd/manager/rules/attachment/states.py",
         (
             "            if node_status.online and not failed:\n",
             "            if failed and status is None:\n",

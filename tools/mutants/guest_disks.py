@@ -45,14 +45,14 @@ MUTANTS = (
     mutant(
         "clone-deleted-by-a-restart",
         "a thin clone that needs more space is deleted while hosts reconnect to the manager",
-        "vastskyd/manager/rules/clones.py",
+        "vastskyd/manager/rules/pools/clones.py",
         ("if awaits_storage_host(context):", "if False:"),
         "tests/sim/test_thin_clones.py::test_clone_is_not_deleted_while_a_storage_host_reconnects",
     ),
     mutant(
         "clone-grows-while-it-is-copied",
         "a clone's size changes while its contents are in its source's pool",
-        "vastskyd/manager/rules/growth.py",
+        "vastskyd/manager/rules/pools/growth.py",
         ("volume.queued_bytes and source_of(context, volume) is None", "volume.queued_bytes"),
         f"{_CLONES}::test_growth_waits_for_the_copy_of_a_clone[thin]",
     ),

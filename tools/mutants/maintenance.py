@@ -2,10 +2,10 @@
 
 from tools.mutants.mutant import mutant
 
-_RULE = "vastskyd/manager/rules/switch_off.py"
+_RULE = "vastskyd/manager/rules/hosts/switch_off.py"
 _COMMAND = "vastskyd/manager/commands/maintenance.py"
-_REDUNDANCY = "vastskyd/manager/rules/redundancy.py"
-_MOVING = "vastskyd/manager/rules/attachment.py"
+_REDUNDANCY = "vastskyd/manager/rules/legs/redundancy.py"
+_MOVING = "vastskyd/manager/rules/attachment/attach.py"
 _TESTS = "tests/sim/test_maintenance.py"
 _IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_written_to"
 

@@ -3,7 +3,7 @@ meanwhile; what is on a disk that is retired is elsewhere first."""
 
 from tools.mutants.mutant import mutant
 
-_MENDING = "vastskyd/manager/rules/detached_repair.py"
+_MENDING = "vastskyd/manager/rules/attachment/detached_repair.py"
 
 _RULE = "tests/manager/test_detached_repair.py"
 _MENDED = "tests/sim/test_detached_repair.py"
@@ -34,7 +34,7 @@ MUTANTS = (
     mutant(
         "mending-not-after-a-fence",
         "what a fenced head left behind is not looked for",
-        "vastskyd/manager/rules/attachment.py",
+        "vastskyd/manager/rules/attachment/attach.py",
         ("volume, unclean=True, unclean_heads=heads", "volume, unclean_heads=heads"),
         "tests/sim/test_failover.py::test_legs_left_unequal_by_a_fenced_head_are_repaired",
     ),
@@ -66,14 +66,14 @@ MUTANTS = (
     mutant(
         "mending-attached-without-a-device",
         "a volume that was mended is said to be attached before it has its device",
-        "vastskyd/manager/rules/attachment_states.py",
+        "vastskyd/manager/rules/attachment/states.py",
         (" and (status.exposed or attachment.mending):", ":"),
         f"{_RULE}::test_attach_on_the_repairing_head_only_adds_the_device",
     ),
     mutant(
         "mending-fails-over",
         "a standby head is given a volume that nobody had attached",
-        "vastskyd/manager/rules/attachment.py",
+        "vastskyd/manager/rules/attachment/attach.py",
         ("        if attachment is None or attachment.mending:\n",
          "        if attachment is None:\n"),
         f"{_RULE}::test_repair_does_not_fail_over_to_a_standby",
@@ -81,14 +81,14 @@ MUTANTS = (
     mutant(
         "draining-forgets",
         "a disk that is retired is forgotten with legs on it",
-        "vastskyd/manager/rules/disk_retirement.py",
+        "vastskyd/manager/rules/hosts/disk_retirement.py",
         ("if legs_on(context, disk) or _is_being_wiped(context, disk):", "if not disk.id:"),
         f"{_DRAINED}::test_a_disk_in_use_is_emptied_and_then_retired",
     ),
     mutant(
         "removing-without-doubt",
         "a leg of the set is given up with its host, and one of the others is taken for whole",
-        "vastskyd/manager/rules/node_removal.py",
+        "vastskyd/manager/rules/hosts/nodes.py",
         ("segment.in_doubt or (segment.initialised and leg.state is LegState.IN_SYNC)",
          "segment.in_doubt"),
         "tests/manager/test_node_removal.py::test_losing_an_in_sync_leg_requires_all_other_legs",
@@ -96,7 +96,7 @@ MUTANTS = (
     mutant(
         "removing-without-a-fence",
         "a dead head that is removed keeps its epoch",
-        "vastskyd/manager/rules/node_removal.py",
+        "vastskyd/manager/rules/hosts/nodes.py",
         ("            fence_dead_head(context, volume)\n", ""),
         "tests/manager/test_node_removal.py::test_volumes_of_a_dead_head_are_fenced_and_detached",
     ),

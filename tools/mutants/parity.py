@@ -4,7 +4,7 @@ from tools.mutants.mutant import Mutant, mutant
 
 _MEMBERS = "vastskyd/kernel/md/parity_members.py"
 _LAYOUT = "vastskyd/head/planning/layouts/parity.py"
-_ATTACH = "vastskyd/manager/rules/attachment_states.py"
+_ATTACH = "vastskyd/manager/rules/attachment/states.py"
 _WINDOWS = (
     "contract/test_md_windows.py::test_a_rebuild_stays_in_its_windows_and_writes_wait_briefly"
 )
@@ -125,14 +125,14 @@ MUTANTS = (
     mutant(
         "parity-needed-leg-is-kept",
         "a leg is replaced while the others cannot restore its data",
-        "vastskyd/manager/rules/redundancy.py",
+        "vastskyd/manager/rules/legs/redundancy.py",
         ("return is_member or not is_readable(context, segment)", "return False"),
         f"{_FAULTS}::test_stale_leg_is_kept_while_nothing_can_be_rebuilt",
     ),
     mutant(
         "parity-switching-off",
         "a host is released although the others have too few legs",
-        "vastskyd/manager/rules/switch_off.py",
+        "vastskyd/manager/rules/hosts/switch_off.py",
         ("for extent in others))\n", "for extent in others)) + 1\n"),
         f"{_FAULTS}::test_host_is_not_released_while_another_leg_is_lost",
     ),

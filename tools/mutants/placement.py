@@ -2,10 +2,10 @@
 
 from tools.mutants.mutant import mutant
 
-_MOVES = "vastskyd/manager/rules/moves.py"
-_PLANNER = "vastskyd/manager/rules/move_planner.py"
-_BALANCE = "vastskyd/manager/rules/balance.py"
-_SIZES = "vastskyd/manager/state/sector_sizes.py"
+_MOVES = "vastskyd/manager/rules/legs/moves.py"
+_PLANNER = "vastskyd/manager/rules/legs/move_planner.py"
+_BALANCE = "vastskyd/manager/rules/legs/balance.py"
+_SIZES = "vastskyd/manager/state/space/sector_sizes.py"
 
 _REBALANCE = "tests/sim/test_rebalance.py"
 _CLASSES = "tests/sim/test_disk_classes.py"
@@ -16,7 +16,7 @@ MUTANTS = (
     mutant(
         "placement-drops-the-new-leg",
         "the new leg is dropped instead of the marked one",
-        "vastskyd/manager/rules/migration.py",
+        "vastskyd/manager/rules/legs/migration.py",
         ("    leaving += [leg for leg in legs if leg.moving_to]\n", ""),
         f"{_REBALANCE}::test_dry_run_predicts_the_moves_and_changes_nothing",
     ),
@@ -44,7 +44,7 @@ MUTANTS = (
     mutant(
         "placement-exceeds-the-copy-budget",
         "a disk serves one copy more than rebuild.per_disk allows",
-        "vastskyd/manager/rules/copy_budget.py",
+        "vastskyd/manager/rules/legs/copy_budget.py",
         ("< self._limit", "<= self._limit"),
         _ENDS,
     ),
@@ -65,7 +65,7 @@ MUTANTS = (
     mutant(
         "placement-occupies-the-heads",
         "moves of detached volumes keep repairs from starting",
-        "vastskyd/manager/rules/detached_repair.py",
+        "vastskyd/manager/rules/attachment/detached_repair.py",
         ("is_move = has_marks(volume)", "is_move = True"),
         f"{_REBALANCE}::test_moves_do_not_use_up_the_heads_for_repairs",
     ),

@@ -10,9 +10,9 @@ _ARRAY = "vastskyd/head/planning/layouts/array_legs.py"
 _MIRROR = "vastskyd/head/planning/layouts/dm_mirror.py"
 _ASSEMBLY = "vastskyd/head/planning/assembly.py"
 _PLAN = "vastskyd/manager/rules/reconcile.py"
-_RECOVERY = "vastskyd/manager/rules/redundancy.py"
+_RECOVERY = "vastskyd/manager/rules/legs/redundancy.py"
 _MANAGER = "vastskyd/manager/service.py"
-_LAYOUTS = "vastskyd/manager/rules/layout_changes.py"
+_LAYOUTS = "vastskyd/manager/rules/legs/layout_changes.py"
 
 _CHANGES = "tests/manager/test_layout_changes.py"
 _KEEPS_WORKING_LEG = (
@@ -209,21 +209,21 @@ MUTANTS = (
     mutant(
         "quorum-fewer-copies-untested-disks",
         "a reduction of copies relies on disk writes from before the request",
-        "vastskyd/manager/rules/copy_changes.py",
+        "vastskyd/manager/rules/legs/copy_changes.py",
         ("segment.revision + (copies < legs)", "segment.revision"),
         _KEEPS_WORKING_LEG,
     ),
     mutant(
         "quorum-manager-keeps-untested-leg",
         "the manager removes a leg in favour of one whose disk may be dead",
-        "vastskyd/manager/rules/copy_changes.py",
+        "vastskyd/manager/rules/legs/copy_changes.py",
         ("answering & recorded_legs(context, segment)", "answering"),
         _KEEPS_WORKING_LEG,
     ),
     mutant(
         "quorum-head-keeps-untested-legs",
         "a head drops a leg in favour of others whose disks may be dead",
-        "vastskyd/manager/rules/migration.py",
+        "vastskyd/manager/rules/legs/migration.py",
         ("rest & at_work & recorded_legs(context, segment)", "rest & at_work"),
         _KEEPS_WORKING_LEG,
     ),
@@ -355,7 +355,7 @@ MUTANTS = (
     mutant(
         "quorum-attach-with-one",
         "a volume is attached with fewer legs than the recovery quorum, unasked",
-        "vastskyd/manager/rules/attachment_states.py",
+        "vastskyd/manager/rules/attachment/states.py",
         (
             "need = recovery_quorum(committed, segment.parity, in_doubt=segment.in_doubt)",
             "need = 1",
@@ -365,7 +365,7 @@ MUTANTS = (
     mutant(
         "quorum-forced-legs-return",
         "the legs that a forced attach did without come back, with what they have",
-        "vastskyd/manager/rules/attachment_states.py",
+        "vastskyd/manager/rules/attachment/states.py",
         (
             "        volume = _fail_unfenced_legs(context, volume, attachment)\n",
             "        pass\n",

@@ -2,8 +2,8 @@
 
 from tools.mutants.mutant import mutant
 
-_ATTACHMENT = "vastskyd/manager/rules/attachment.py"
-_STATES = "vastskyd/manager/rules/attachment_states.py"
+_ATTACHMENT = "vastskyd/manager/rules/attachment/attach.py"
+_STATES = "vastskyd/manager/rules/attachment/states.py"
 _DESIRED = "vastskyd/manager/derived/desired_state.py"
 _LEGS = "vastskyd/head/planning/layouts/array_legs.py"
 _WAITS = "vastskyd/head/leg_waits.py"
@@ -73,7 +73,7 @@ MUTANTS = (
     mutant(
         "recovery-removes-the-trusted-leg",
         "removing a dead host makes the suspect leg the whole in-sync set",
-        "vastskyd/manager/rules/node_removal.py",
+        "vastskyd/manager/rules/hosts/nodes.py",
         ("and others <= suspect.keys():", "and False:"),
         f"{_UNCLEAN}::test_the_host_of_the_only_trusted_leg_is_removed_only_after_a_forced_attach",
     ),

@@ -4,7 +4,7 @@ from tools.mutants.mutant import Mutant, mutant
 
 _ACTIONS = "vastskyd/head/planning/use_actions.py"
 _PLANS = "vastskyd/head/planning/uses.py"
-_RULES = "vastskyd/manager/rules/uses.py"
+_RULES = "vastskyd/manager/rules/attachment/uses.py"
 _FAULTS = "tests/sim/test_shared_faults.py::test_"
 _PLAIN = "tests/sim/test_shared_volumes.py::test_"
 
@@ -38,7 +38,7 @@ MUTANTS = (
     _shared(
         "fenced-head-keeps-use",
         "a fenced head remains a user, although its programs may have lost writes",
-        "vastskyd/manager/rules/attachment.py",
+        "vastskyd/manager/rules/attachment/attach.py",
         ("volume = after_fencing(volume, last, head)", "pass"),
         f"{_FAULTS}replaced_head_acknowledges_nothing_and_loses_its_use",
     ),
@@ -80,7 +80,7 @@ MUTANTS = (
     _shared(
         "move-with-full-pool",
         "a hand-over begins although the old head cannot complete its writes",
-        "vastskyd/manager/rules/hand_over_checks.py",
+        "vastskyd/manager/rules/attachment/hand_over_checks.py",
         (" and pool.condition is PoolCondition.FULL:", " and False:"),
         f"{_FAULTS}full_pool_holds_all_users_and_the_move",
     ),

@@ -119,7 +119,7 @@ MUTANTS = (
     mutant(
         "zeroing-report-is-trusted",
         "a report that may be outdated exempts a range from its wipe",
-        "vastskyd/manager/state/placement.py",
+        "vastskyd/manager/state/space/placement.py",
         (
             "length_bytes, not self._is_clean(start, length_bytes))",
             "length_bytes, self._dirty_bytes(start, length_bytes) > 0)",

@@ -7,16 +7,16 @@ from vastskyd.manager.commands import jobs
 from vastskyd.manager.commands.managers import cancel_change
 from vastskyd.manager.derived import job_progress as progress
 from vastskyd.manager.derived.job_progress import of_volume
-from vastskyd.manager.rules.attachment_states import refuse_detach
-from vastskyd.manager.rules.balance import cancel_moves
-from vastskyd.manager.rules.disk_retirement import (
+from vastskyd.manager.rules.attachment.states import refuse_detach
+from vastskyd.manager.rules.hosts.disk_retirement import (
     cancel_retirement,
     follow_retirement,
     retirement_progress,
 )
-from vastskyd.manager.rules.growth import follow_growth
-from vastskyd.manager.rules.managers import change_progress
-from vastskyd.manager.rules.pools import follow_snapshot_job
+from vastskyd.manager.rules.hosts.managers import change_progress
+from vastskyd.manager.rules.legs.balance import cancel_moves
+from vastskyd.manager.rules.pools.growth import follow_growth
+from vastskyd.manager.rules.pools.thin_pools import follow_snapshot_job
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType, Phase
 from vastskyd.model.cluster.jobs import JobKind

@@ -36,13 +36,13 @@ from vastskyd.manager.probes import Probes
 from vastskyd.manager.record_store import RecordStore
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
 from vastskyd.manager.rules.rest import RestJudge
-from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.first_reports import awaited_hosts
-from vastskyd.manager.state.free_spaces import FreeSpaces
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses, SharedStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
+from vastskyd.manager.state.space.balancing import Balancing
+from vastskyd.manager.state.space.free_spaces import FreeSpaces
 from vastskyd.manager.statistics import show_statistics
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers

@@ -2,7 +2,7 @@
 
 Each layout stores different metadata on its legs, so the segment is copied to new legs. A copy
 device between the volume and the segment does that, and sends all writes to both. The manager
-decides when the segment switches to the new legs (manager/rules/layout_changes.py).
+decides when the segment switches to the new legs (manager/rules/legs/layout_changes.py).
 """
 
 import dataclasses

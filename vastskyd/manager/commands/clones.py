@@ -1,7 +1,7 @@
 """Executes the requests for clones: new volumes with the contents of a volume or snapshot.
 
 Each segment of a clone begins on a device in the source's pool, which the source's head exports,
-and is copied from there like one that gets another layout (manager/rules/layout_changes.py). So the
+and is copied from there like one that gets another layout (manager/rules/legs/layout_changes.py). So the
 clone can be used at once, and has every write when its own copies take over.
 """
 
@@ -14,15 +14,13 @@ from vastskyd.manager.commands.snapshots import (
     ensure_pool,
     get_snapshot,
 )
-from vastskyd.manager.rules.clones import with_clone, with_clone_segments
-from vastskyd.manager.rules.copy_changes import missing_bytes
-from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
+from vastskyd.manager.rules.legs.copy_changes import missing_bytes
+from vastskyd.manager.rules.pools.clones import with_clone, with_clone_segments
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.guest_disks import rounded_size
 from vastskyd.manager.state.new_ids import new_volume_id
-from vastskyd.manager.state.new_segments import check_thin_size, place_for
 from vastskyd.manager.state.pools import (
     METADATA_MIN_BYTES,
     STEP_MIN_BYTES,
@@ -35,7 +33,9 @@ from vastskyd.manager.state.pools import (
     pool_report,
     supports_unzeroed,
 )
-from vastskyd.manager.state.sector_sizes import sector_bytes
+from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, wanted_copies
+from vastskyd.manager.state.space.new_segments import check_thin_size, place_for
+from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts, hosts_without
 from vastskyd.manager.state.volumes import check_name_free, new_volume
 from vastskyd.model.api.requests import CloneVolume
@@ -144,7 +144,7 @@ def _thin_space(context: PlanningContext, source: Volume, pool: Pool, clone: Vol
 
     All of that space is copied, so it includes none that is free. Unless the source's usage shows
     how much is mapped, the clone starts too small, and its source's head reports what it needs
-    (rules/clones.py).
+    (rules/pools/clones.py).
     """
     report, pool_bytes = pool_report(context, source), allocated(source.segments).data_bytes
     used_bytes = align_up(

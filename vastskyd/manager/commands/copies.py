@@ -2,25 +2,25 @@
 
 import msgspec
 
-from vastskyd.manager.rules.copy_changes import (
+from vastskyd.manager.rules.legs.copy_changes import (
     add_missing_legs,
     described,
     missing_bytes,
     start_change,
     with_geometry,
 )
-from vastskyd.manager.rules.layout_changes import begin_change, new_legs_fit
-from vastskyd.manager.rules.widening import widest
+from vastskyd.manager.rules.legs.layout_changes import begin_change, new_legs_fit
+from vastskyd.manager.rules.legs.widening import widest
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.conversion_space import conversion_shortage
-from vastskyd.manager.state.geometry import check_options, full_copies, legs_for
-from vastskyd.manager.state.host_shortage import host_shortage
 from vastskyd.manager.state.pools import check_pool_created, is_growing
-from vastskyd.manager.state.sector_sizes import sector_size_note
-from vastskyd.manager.state.shortage import class_note
+from vastskyd.manager.state.space.geometry import check_options, full_copies, legs_for
+from vastskyd.manager.state.space.leg_placement import host_shortage
+from vastskyd.manager.state.space.sector_sizes import sector_size_note
+from vastskyd.manager.state.space.shortage import class_note
 from vastskyd.manager.state.support import (
     all_managers,
     check_cluster,

@@ -2,7 +2,7 @@
 
 import shlex
 
-from vastskyd.manager.rules.disk_retirement import retire
+from vastskyd.manager.rules.hosts.disk_retirement import retire
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk, names_of
 from vastskyd.manager.state.new_ids import new_disk_id
 from vastskyd.manager.state.node_status import unreachable_hint

@@ -6,7 +6,7 @@ cannot be declared lost.
 
 import msgspec
 
-from vastskyd.manager.rules.disk_health import follow_report
+from vastskyd.manager.rules.hosts.disk_health import follow_report
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.model.api.requests import FailDisk, FailNode
 from vastskyd.model.cluster.records import SERVING, Severity

@@ -4,10 +4,10 @@ import msgspec
 
 from vastskyd.manager.commands.maintenance import resume_node
 from vastskyd.manager.commands.uses import cancel_shared_attach
-from vastskyd.manager.rules.attachment import begin_detach
+from vastskyd.manager.rules.attachment.attach import begin_detach
 from vastskyd.manager.rules.deletion import drop_volume
-from vastskyd.manager.rules.growth import give_up_growth
-from vastskyd.manager.rules.scrub import cancel_scrub
+from vastskyd.manager.rules.legs.scrub import cancel_scrub
+from vastskyd.manager.rules.pools.growth import give_up_growth
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.pools import is_growing

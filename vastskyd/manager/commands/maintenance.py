@@ -2,8 +2,8 @@
 
 import msgspec
 
-from vastskyd.manager.rules.maintenance import bytes_on, end_maintenance
-from vastskyd.manager.rules.switch_off import only_copies, overloaded
+from vastskyd.manager.rules.hosts.maintenance import bytes_on, end_maintenance
+from vastskyd.manager.rules.hosts.switch_off import only_copies, overloaded
 from vastskyd.manager.state.absences import is_released
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster

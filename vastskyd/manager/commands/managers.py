@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.rules.managers import end_change, managers_of
+from vastskyd.manager.rules.hosts.managers import end_change, managers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import (
     check_cluster,

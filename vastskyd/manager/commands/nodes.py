@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.rules.node_removal import remove
+from vastskyd.manager.rules.hosts.nodes import remove
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.model.api.requests import RemoveNode, SetCopiesApart, SetStorageTrust

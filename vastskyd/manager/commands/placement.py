@@ -2,13 +2,13 @@
 
 import msgspec
 
-from vastskyd.manager.rules.balance import MOVING_JOBS
-from vastskyd.manager.rules.move_planner import ESTIMATE_STEPS, NO_SPACE, MovePlanner
+from vastskyd.manager.rules.legs.balance import MOVING_JOBS
+from vastskyd.manager.rules.legs.move_planner import ESTIMATE_STEPS, NO_SPACE, MovePlanner
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
-from vastskyd.manager.state.disk_classes import check_class, is_outside_class
-from vastskyd.manager.state.host_shortage import host_shortage
-from vastskyd.manager.state.new_segments import suitable
+from vastskyd.manager.state.space.disk_classes import check_class, is_outside_class
+from vastskyd.manager.state.space.leg_placement import host_shortage
+from vastskyd.manager.state.space.new_segments import suitable
 from vastskyd.manager.state.support import all_managers, check_cluster, check_reported
 from vastskyd.model.api.requests import (
     Rebalance,

@@ -16,7 +16,7 @@ from vastskyd.manager.commands.transports import check_volume_transport
 from vastskyd.manager.commands.uses import check_shared
 from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.sector_sizes import differing_disks, sector_bytes
+from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import check_heads, check_support
 from vastskyd.manager.state.volumes import check_detached, check_name_free
 from vastskyd.model.api import requests

@@ -1,12 +1,12 @@
 """Executes the requests for snapshots.
 
 Each changes the record of the volume's pool. Changes to the pool itself become numbered steps,
-which the volume's head runs (manager/rules/pools.py); if it is detached, at its next attachment.
+which the volume's head runs (manager/rules/pools/thin_pools.py); if it is detached, at its next attachment.
 """
 
 import msgspec
 
-from vastskyd.manager.rules.pools import (
+from vastskyd.manager.rules.pools.thin_pools import (
     with_changed_snapshot,
     with_pool,
     with_snapshot,
@@ -16,8 +16,8 @@ from vastskyd.manager.rules.pools import (
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
-from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import find_snapshot, free_name, time_name
+from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached
 from vastskyd.model.api.requests import (

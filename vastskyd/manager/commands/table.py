@@ -24,7 +24,7 @@ from vastskyd.manager.commands import (
     transports,
     volumes,
 )
-from vastskyd.manager.rules import certificates
+from vastskyd.manager.rules.hosts import certificates
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.protocol.certificates import IssueCertificate, NoteCertificates

@@ -3,7 +3,7 @@
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.sector_sizes import differing_disks, sector_bytes
+from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetClusterTransport
 from vastskyd.model.cluster.records import Encryption, Node, Severity, Transport, Volume

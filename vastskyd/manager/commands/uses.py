@@ -2,8 +2,8 @@
 
 import msgspec
 
-from vastskyd.manager.rules.hand_over_checks import can_take_over
-from vastskyd.manager.rules.uses import end_attach_jobs, withdraw_use
+from vastskyd.manager.rules.attachment.hand_over_checks import can_take_over
+from vastskyd.manager.rules.attachment.uses import end_attach_jobs, withdraw_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.manager.state.uses import live_uses, use_on, with_state, with_use

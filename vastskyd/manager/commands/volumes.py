@@ -16,21 +16,21 @@ from vastskyd.manager.commands.uses import (
     not_shared,
     remove_users,
 )
-from vastskyd.manager.rules.attachment import attach_on, detach, is_interrupted, next_standby
+from vastskyd.manager.rules.attachment.attach import attach_on, detach, is_interrupted, next_standby
+from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
+from vastskyd.manager.rules.attachment.uses import end_attach_jobs
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones, delete_detached
-from vastskyd.manager.rules.detached_repair import attach_for_use
-from vastskyd.manager.rules.pools import new_pool
-from vastskyd.manager.rules.scrub import begin_scrub
-from vastskyd.manager.rules.uses import end_attach_jobs
-from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES
+from vastskyd.manager.rules.legs.scrub import begin_scrub
+from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.geometry import wanted_geometry
 from vastskyd.manager.state.guest_disks import check_guest_size, rounded_size
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.new_ids import new_volume_id
-from vastskyd.manager.state.new_segments import place_new, place_widest
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.services import how_to_detach
+from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES
+from vastskyd.manager.state.space.geometry import wanted_geometry
+from vastskyd.manager.state.space.new_segments import place_new, place_widest
 from vastskyd.manager.state.support import check_cluster, check_heads, check_reported
 from vastskyd.manager.state.uses import live_uses, with_first_use
 from vastskyd.manager.state.volumes import (

@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from enum import StrEnum
 
-from vastskyd.manager.rules.migration import is_attached, place_farther_apart, shares_hardware
+from vastskyd.manager.rules.legs.migration import is_attached, place_farther_apart, shares_hardware
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.host_shortage import host_shortage
-from vastskyd.manager.state.placement import FreeSpace, separation
+from vastskyd.manager.state.space.leg_placement import host_shortage
+from vastskyd.manager.state.space.placement import FreeSpace, separation
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import SERVING, FailureDomain, Role, Volume
 from vastskyd.model.ids import NodeId

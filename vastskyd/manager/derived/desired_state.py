@@ -2,9 +2,9 @@
 
 from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.derived.uses import user_specs
-from vastskyd.manager.rules.disk_discovery import what_is_on, why_not_enrolled
-from vastskyd.manager.rules.migration import leg_to_drop
-from vastskyd.manager.rules.redundancy import is_condemned
+from vastskyd.manager.rules.hosts.disk_discovery import what_is_on, why_not_enrolled
+from vastskyd.manager.rules.legs.migration import leg_to_drop
+from vastskyd.manager.rules.legs.redundancy import is_condemned
 from vastskyd.manager.state.access import seal
 from vastskyd.manager.state.caches import is_cached, is_write_back
 from vastskyd.manager.state.clones import has_readers

@@ -18,8 +18,8 @@ from vastskyd.manager.derived.desired_state import (
     volume_spec,
 )
 from vastskyd.manager.derived.uses import use_specs
-from vastskyd.manager.rules.redundancy import admitted_rebuilds
-from vastskyd.manager.rules.scrub import admitted_scrubs
+from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
+from vastskyd.manager.rules.legs.scrub import admitted_scrubs
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pending_volumes import Unsent
 from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, DiskState, Node

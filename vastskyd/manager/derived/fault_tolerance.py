@@ -6,9 +6,9 @@ from itertools import islice
 
 from vastskyd.manager.state.clones import is_on_source, source_of
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments
-from vastskyd.manager.state.placement import PlacedSegment
+from vastskyd.manager.state.space.geometry import full_copies
+from vastskyd.manager.state.space.placement import PlacedSegment
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import SERVING, Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId

@@ -3,15 +3,13 @@
 from enum import StrEnum
 
 from vastskyd.manager.derived.fault_tolerance import needed_legs
-from vastskyd.manager.rules import detached_repair
-from vastskyd.manager.rules.disk_health import disk_warnings
-from vastskyd.manager.rules.redundancy import is_lost
-from vastskyd.manager.rules.scrub import undecided
-from vastskyd.manager.state import sector_sizes
+from vastskyd.manager.rules.attachment import detached_repair
+from vastskyd.manager.rules.hosts.disk_health import disk_warnings
+from vastskyd.manager.rules.legs.redundancy import is_lost
+from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.clones import has_clones, is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
-from vastskyd.manager.state.host_shortage import replacement_shortage
 from vastskyd.manager.state.leg_status import (
     leg_statuses,
     reachable,
@@ -19,8 +17,10 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
-from vastskyd.manager.state.pool_growth import stall_note
 from vastskyd.manager.state.pools import pool_report
+from vastskyd.manager.state.space import sector_sizes
+from vastskyd.manager.state.space.leg_placement import replacement_shortage
+from vastskyd.manager.state.space.pool_growth import stall_note
 from vastskyd.manager.state.uses import stalled_users
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.cluster.records import (

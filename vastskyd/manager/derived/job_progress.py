@@ -9,18 +9,18 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 import msgspec
 
 from vastskyd.manager.derived.uses import shared_job_progress
-from vastskyd.manager.rules.attachment import is_interrupted
-from vastskyd.manager.rules.attachment_states import awaited_source, fenced_legs
-from vastskyd.manager.rules.balance import moves_of
-from vastskyd.manager.rules.copy_changes import missing_bytes, wait_for_space
-from vastskyd.manager.rules.maintenance import maintenance_progress
-from vastskyd.manager.rules.scrub import scrub_progress
+from vastskyd.manager.rules.attachment.attach import is_interrupted
+from vastskyd.manager.rules.attachment.states import awaited_source, fenced_legs
+from vastskyd.manager.rules.hosts.maintenance import maintenance_progress
+from vastskyd.manager.rules.legs.balance import moves_of
+from vastskyd.manager.rules.legs.copy_changes import missing_bytes, wait_for_space
+from vastskyd.manager.rules.legs.scrub import scrub_progress
 from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import Progress
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
-from vastskyd.manager.state.marks import new_legs, targets_of
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
+from vastskyd.manager.state.space.marks import new_legs, targets_of
 from vastskyd.manager.state.waiting import waiting_for_disks, waiting_for_nodes
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.pools import snapshot_obstacle

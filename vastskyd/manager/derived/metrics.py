@@ -22,8 +22,8 @@ from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.space import Space
 from vastskyd.manager.derived.versions import version_of
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.pools import missing_space, pool_report
+from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Disk, DiskState, Volume
 from vastskyd.model.ids import JobId, VolumeId

@@ -1,10 +1,15 @@
 """Describes what rebalancing would do, and why volumes are not where their settings want them."""
 
-from vastskyd.manager.rules.balance import awaited_hosts, left_out_notes, moving_jobs, settled_head
-from vastskyd.manager.rules.move_planner import ESTIMATE_STEPS, GAP, Move, MovePlanner
+from vastskyd.manager.rules.legs.balance import (
+    awaited_hosts,
+    left_out_notes,
+    moving_jobs,
+    settled_head,
+)
+from vastskyd.manager.rules.legs.move_planner import ESTIMATE_STEPS, GAP, Move, MovePlanner
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.marks import has_marks
-from vastskyd.manager.state.shortage import join_names
+from vastskyd.manager.state.space.marks import has_marks
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api.requests import PlanRebalance
 from vastskyd.model.api.views import RebalancePlan
 from vastskyd.model.cluster.jobs import JobKind

@@ -12,18 +12,19 @@ from vastskyd.manager.derived.health import (
     lacks_rebuild_space,
     smart_warnings,
 )
-from vastskyd.manager.rules.certificates import certificate_problems
-from vastskyd.manager.rules.maintenance import maintenance_note
-from vastskyd.manager.rules.migration import outlook, volumes_without_space
-from vastskyd.manager.rules.redundancy import rebuild_delay_s
-from vastskyd.manager.rules.scrub import undecided
-from vastskyd.manager.state import alignment, sector_sizes
+from vastskyd.manager.rules.hosts.certificates import certificate_problems
+from vastskyd.manager.rules.hosts.maintenance import maintenance_note
+from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
+from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
+from vastskyd.manager.rules.legs.scrub import undecided
+from vastskyd.manager.state import alignment
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.node_status import NodeStatus
-from vastskyd.manager.state.pool_growth import space_warnings
 from vastskyd.manager.state.services import mount_problem
+from vastskyd.manager.state.space import sector_sizes
+from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.records import (

@@ -1,7 +1,7 @@
 """Builds the specs and the views of the uses of shared volumes."""
 
-from vastskyd.manager.rules.hand_over_checks import hand_over_obstacle
-from vastskyd.manager.rules.uses import awaited_use
+from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
+from vastskyd.manager.rules.attachment.uses import awaited_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.uses import is_working, live_uses, use_on, use_problem

@@ -30,17 +30,14 @@ from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuil
 from vastskyd.manager.derived.space import space_notes, space_of
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_views import count_attached
-from vastskyd.manager.rules.maintenance import (
-    maintenance_note,
-    maintenance_notes,
-)
+from vastskyd.manager.rules.hosts.maintenance import maintenance_note, maintenance_notes
 from vastskyd.manager.state import alignment
-from vastskyd.manager.state.capacity import explain_volume
 from vastskyd.manager.state.context import PlanningContext, names_of, node_paths, placement_policy
-from vastskyd.manager.state.disk_classes import check_class
-from vastskyd.manager.state.geometry import wanted_geometry
-from vastskyd.manager.state.placement import FreeSpace
-from vastskyd.manager.state.shortage import class_note, format_largest_size
+from vastskyd.manager.state.space.capacity import explain_volume
+from vastskyd.manager.state.space.disk_classes import check_class
+from vastskyd.manager.state.space.geometry import wanted_geometry
+from vastskyd.manager.state.space.placement import FreeSpace
+from vastskyd.manager.state.space.shortage import class_note, format_largest_size
 from vastskyd.model.api.disk_view import (
     CANDIDATE,
     candidate_view,

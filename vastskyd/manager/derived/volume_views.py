@@ -13,13 +13,13 @@ from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.derived.uses import user_views
-from vastskyd.manager.rules.copy_changes import change_note
+from vastskyd.manager.rules.legs.copy_changes import change_note
 from vastskyd.manager.state.clones import is_on_source, is_pending, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.geometry import full_copies
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.pools import is_thin, pool_report
-from vastskyd.manager.state.sector_sizes import sector_bytes
+from vastskyd.manager.state.space.geometry import full_copies
+from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.uses import live_uses
 from vastskyd.model.api.paging import later_keys, page_in_order
 from vastskyd.model.api.requests import CountVolumes, ListVolumes, VolumeOrder

@@ -4,7 +4,7 @@ Why this is safe: each commit that changes a segment's legs gives the segment a 
 each extent's metadata describes the whole segment as of some revision. The rebuild uses the highest
 revision found. Later commits may be unknown, because disks are updated after the commit. But a leg
 only enters the in-sync set after a disk of the set has recorded it as joining
-(rules/redundancy.py). So if all legs that this revision calls in-sync or joining are found, every
+(rules/legs/redundancy.py). So if all legs that this revision calls in-sync or joining are found, every
 later set consists of these legs. One of them holds every acknowledged write, and md's event counts
 show which. A rebuilt segment is therefore *in doubt*: until its array has been complete once, it is
 assembled from all of these legs (or, by force, from fewer).
@@ -45,7 +45,7 @@ from vastskyd.manager.rebuild.settings import settle_services, with_settings
 from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
-from vastskyd.manager.state.geometry import with_own_layout
+from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal

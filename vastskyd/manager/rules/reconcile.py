@@ -9,35 +9,35 @@ from itertools import chain
 
 import msgspec
 
-from vastskyd.manager.rules.attachment import fail_over
-from vastskyd.manager.rules.attachment_states import follow_attachments
-from vastskyd.manager.rules.balance import balance, follow_classes
-from vastskyd.manager.rules.caches import follow_caches, restart_after_cache_loss
-from vastskyd.manager.rules.clones import follow_clones
-from vastskyd.manager.rules.copy_changes import change_copies, described
-from vastskyd.manager.rules.detached_repair import repair_detached
-from vastskyd.manager.rules.disk_discovery import follow_candidates
-from vastskyd.manager.rules.disks import follow_disks, follow_extents, follow_moved_disks
-from vastskyd.manager.rules.encryption import record_headers
-from vastskyd.manager.rules.growth import grow_volumes
-from vastskyd.manager.rules.hand_over import begin_hand_overs
-from vastskyd.manager.rules.layout_changes import change_layouts, follow_layout_changes
-from vastskyd.manager.rules.maintenance import follow_maintenance
-from vastskyd.manager.rules.managers import finish_manager_changes
-from vastskyd.manager.rules.migration import migrate_legs
-from vastskyd.manager.rules.moves import follow_marks
-from vastskyd.manager.rules.pools import follow_pools
-from vastskyd.manager.rules.redundancy import follow_head, replace_lost_legs
-from vastskyd.manager.rules.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
-from vastskyd.manager.rules.services import record_file_systems
-from vastskyd.manager.rules.snapshot_schedule import make_due_snapshots
-from vastskyd.manager.rules.transport_changes import change_transports
-from vastskyd.manager.rules.uses import follow_shared_attach_jobs, follow_uses
-from vastskyd.manager.rules.widening import widen_volumes
+from vastskyd.manager.rules.attachment.attach import fail_over
+from vastskyd.manager.rules.attachment.caches import follow_caches, restart_after_cache_loss
+from vastskyd.manager.rules.attachment.detached_repair import repair_detached
+from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
+from vastskyd.manager.rules.attachment.services import record_file_systems
+from vastskyd.manager.rules.attachment.states import follow_attachments
+from vastskyd.manager.rules.attachment.uses import follow_shared_attach_jobs, follow_uses
+from vastskyd.manager.rules.creation import record_headers
+from vastskyd.manager.rules.hosts.disk_discovery import follow_candidates
+from vastskyd.manager.rules.hosts.disks import follow_disks, follow_extents, follow_moved_disks
+from vastskyd.manager.rules.hosts.maintenance import follow_maintenance
+from vastskyd.manager.rules.hosts.managers import finish_manager_changes
+from vastskyd.manager.rules.legs.balance import balance, follow_classes
+from vastskyd.manager.rules.legs.copy_changes import change_copies, described
+from vastskyd.manager.rules.legs.layout_changes import change_layouts, follow_layout_changes
+from vastskyd.manager.rules.legs.migration import migrate_legs
+from vastskyd.manager.rules.legs.moves import follow_marks
+from vastskyd.manager.rules.legs.redundancy import follow_head, replace_lost_legs
+from vastskyd.manager.rules.legs.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
+from vastskyd.manager.rules.legs.transport_changes import change_transports
+from vastskyd.manager.rules.legs.widening import widen_volumes
+from vastskyd.manager.rules.pools.clones import follow_clones
+from vastskyd.manager.rules.pools.growth import grow_volumes
+from vastskyd.manager.rules.pools.snapshot_schedule import make_due_snapshots
+from vastskyd.manager.rules.pools.thin_pools import follow_pools
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
 from vastskyd.manager.state.extension import Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
-from vastskyd.manager.state.new_segments import extent_bytes
+from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import ExtentState, FailureDomain, Severity, Volume, VolumeState

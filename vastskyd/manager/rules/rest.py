@@ -2,15 +2,15 @@
 
 from collections.abc import Mapping
 
-from vastskyd.manager.rules.scrub import is_scrub_due
-from vastskyd.manager.rules.snapshot_schedule import is_snapshot_due
+from vastskyd.manager.rules.legs.scrub import is_scrub_due
+from vastskyd.manager.rules.pools.snapshot_schedule import is_snapshot_due
 from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.disk_classes import is_outside_class
 from vastskyd.manager.state.first_reports import first_report_left_s
 from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
+from vastskyd.manager.state.space.disk_classes import is_outside_class
 from vastskyd.manager.state.uses import is_working
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
@@ -96,7 +96,7 @@ class RestJudge:
                 return None
             nodes += there
             sizes += [disk.sector_bytes for disk in disks if disk.sector_bytes]
-        if sizes and sizes.count(sizes[0]) != len(sizes):  # state/sector_sizes.py
+        if sizes and sizes.count(sizes[0]) != len(sizes):  # state/space/sector_sizes.py
             return None
         return len(self._awaited.intersection(nodes)) if self._awaited else 0
 

@@ -2,7 +2,7 @@
 
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import is_readable, required_segments, volume_status
-from vastskyd.manager.state.pool_growth import snapshot_error
+from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Leg, Volume

@@ -5,13 +5,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
-from vastskyd.manager.state.balancing import Balancing
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX, Transaction
 from vastskyd.manager.state.extension import Extension, JobType
-from vastskyd.manager.state.free_spaces import FreeSpaces, UsableSpaces, location
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
-from vastskyd.manager.state.placement import (
+from vastskyd.manager.state.space.balancing import Balancing
+from vastskyd.manager.state.space.free_spaces import FreeSpaces, UsableSpaces, location
+from vastskyd.manager.state.space.placement import (
     FreeSpace,
     Location,
     PlacedExtent,
@@ -405,7 +405,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     def release_extent(self, extent_id: ExtentId) -> None:
         extent = self.records.extents.get(extent_id)
         if extent is not None and source_volume(extent.disk) is not None:
-            self.records.delete(extent)  # the pool deletes its device (rules/clones.py)
+            self.records.delete(extent)  # the pool deletes its device (rules/pools/clones.py)
         elif extent is not None and extent.state is not ExtentState.RELEASED:
             self.records.put(msgspec.structs.replace(extent, state=ExtentState.RELEASED))
 

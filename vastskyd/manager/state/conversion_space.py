@@ -3,8 +3,8 @@
 from collections import Counter
 
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.new_segments import suitable
-from vastskyd.manager.state.shortage import join_names
+from vastskyd.manager.state.space.new_segments import suitable
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.records import FailureDomain, Volume
 from vastskyd.model.units import format_size
 

@@ -5,9 +5,9 @@ from typing import Any
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.new_segments import Placed, new_segments
-from vastskyd.manager.state.sector_sizes import common_sector_bytes
 from vastskyd.manager.state.services import how_to_detach
+from vastskyd.manager.state.space.new_segments import Placed, new_segments
+from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError
 

@@ -304,7 +304,7 @@ class Leg(SparseRecord):
     transport: Transport = Transport.NBD
     """The transport that heads currently use for it. It converges to the volume's transport."""
     moving_to: DiskId | None = None
-    """The disk on which a new leg is to replace this one (manager/rules/moves.py)."""
+    """The disk on which a new leg is to replace this one (manager/rules/legs/moves.py)."""
 
 
 class LayoutChange(SparseRecord):
@@ -555,9 +555,9 @@ class Volume(SparseRecord):
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The requested mode."""
     cached: bool = False
-    """Its legs may hold unflushed writes, or may have lost some (manager/rules/caches.py)."""
+    """Its legs may hold unflushed writes, or may have lost some (manager/rules/attachment/caches.py)."""
     shared: bool = False
-    """Several hosts may use it, and its head can change under I/O (manager/rules/uses.py)."""
+    """Several hosts may use it, and its head can change under I/O (manager/rules/attachment/uses.py)."""
     uses: tuple[Use, ...] = ()
     last_use: int = 0
     """The number of the latest use. It never decreases."""

@@ -7,17 +7,17 @@ complete, the volume appears as `creating`, commands refuse it, and its device h
 import msgspec
 
 from vastskyd.manager.features.backups.state import tasks_of, usable_heads
-from vastskyd.manager.rules.attachment import begin_detach, fence_dead_head
-from vastskyd.manager.rules.copy_changes import described
+from vastskyd.manager.rules.attachment.attach import begin_detach, fence_dead_head
 from vastskyd.manager.rules.deletion import drop_volume
-from vastskyd.manager.rules.pools import new_pool
-from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES, wanted_copies
+from vastskyd.manager.rules.legs.copy_changes import described
+from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.geometry import count_domains, substitutes
 from vastskyd.manager.state.guest_disks import rounded_size
-from vastskyd.manager.state.new_segments import place_widest
-from vastskyd.manager.state.placement import PlacementPolicy
-from vastskyd.manager.state.sector_sizes import common_sector_bytes
+from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, wanted_copies
+from vastskyd.manager.state.space.geometry import count_domains, substitutes
+from vastskyd.manager.state.space.new_segments import place_widest
+from vastskyd.manager.state.space.placement import PlacementPolicy
+from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
 from vastskyd.manager.state.support import (
     check_reported,
     hosts_without,

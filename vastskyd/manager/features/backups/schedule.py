@@ -9,7 +9,7 @@ from vastskyd.manager.features.backups.snapshots import has_backup_devices_in_us
 from vastskyd.manager.features.backups.state import backup_in_progress, put_plan
 from vastskyd.manager.features.backups.times import is_ahead, is_due, next_time_s
 from vastskyd.manager.features.objects.state import part_of
-from vastskyd.manager.rules.detached_repair import RepairCheck
+from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Operation
 from vastskyd.model.cluster.records import Volume

@@ -14,14 +14,14 @@ from vastskyd.manager.features.backups.state import (
     start_task,
     tasks_of,
 )
-from vastskyd.manager.rules.pools import with_pool, with_step, without_device
+from vastskyd.manager.rules.pools.thin_pools import with_pool, with_step, without_device
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
-from vastskyd.manager.state.new_segments import extent_bytes
-from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import is_thin, pool_report
-from vastskyd.manager.state.sector_sizes import sector_bytes
+from vastskyd.manager.state.space.new_segments import extent_bytes
+from vastskyd.manager.state.space.pool_growth import snapshot_error
+from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.support import check_cluster, unsupported
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work

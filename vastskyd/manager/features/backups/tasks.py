@@ -31,13 +31,13 @@ from vastskyd.manager.features.backups.state import (
 )
 from vastskyd.manager.features.backups.times import lag_s
 from vastskyd.manager.features.objects.state import store_of
-from vastskyd.manager.rules.attachment import begin_attachment, is_interrupted
-from vastskyd.manager.rules.detached_repair import RepairCheck
+from vastskyd.manager.rules.attachment.attach import begin_attachment, is_interrupted
+from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
 from vastskyd.manager.state.absences import awaits_storage_host
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
-from vastskyd.manager.state.pool_growth import snapshot_error
 from vastskyd.manager.state.pools import has_metadata, pool_report
+from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.model.cluster.backups import (
     BackupRun,
     BackupSource,

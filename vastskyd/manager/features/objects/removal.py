@@ -15,7 +15,7 @@ from vastskyd.manager.features.objects.state import (
     store_with_id,
 )
 from vastskyd.manager.features.objects.status import current_report
-from vastskyd.manager.rules.attachment import detach
+from vastskyd.manager.rules.attachment.attach import detach
 from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import Job, JobKind

@@ -24,7 +24,7 @@ from vastskyd.manager.features.objects.status import (
     part_state,
     unrevoked_volumes,
 )
-from vastskyd.manager.rules.services import attach_new_service
+from vastskyd.manager.rules.attachment.services import attach_new_service
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import assembly_progress, volume_status
 from vastskyd.manager.state.services import is_stopped, service_report

@@ -2,8 +2,8 @@
 
 from vastskyd.manager.derived.job_progress import create_progress, of_volume, waiting_for_head
 from vastskyd.manager.features.shares.state import is_share
+from vastskyd.manager.rules.attachment.services import attach_new_service
 from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
-from vastskyd.manager.rules.services import attach_new_service
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType, Phase, Progress
 from vastskyd.manager.state.services import is_stopped, service_report, service_state

@@ -1,0 +1,39 @@
+"""Decides whether the head of a shared volume can change now."""
+
+from vastskyd.manager.rules.attachment.attach import is_interrupted
+from vastskyd.manager.state.context import PlanningContext, segment_name
+from vastskyd.manager.state.leg_status import leg_statuses, reachable, required_segments
+from vastskyd.manager.state.pools import pool_report
+from vastskyd.manager.state.uses import use_on
+from vastskyd.model.cluster.pools import PoolCondition
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.uses import UseState
+from vastskyd.model.ids import NodeId
+from vastskyd.model.state.quorum import recovery_quorum, recovery_set
+from vastskyd.model.state.reported_state import LegCondition
+
+
+def can_take_over(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
+    node, status = context.records.nodes.get(head), context.node_status[head]
+    return bool(node and node.maintenance is None and status.online and status.can_serve(volume))
+
+
+def hand_over_obstacle(context: PlanningContext, volume: Volume, target: NodeId) -> str:
+    """Returns why a hand-over would hold the users' I/O for long; empty if it can begin."""
+    if not can_take_over(context, volume, target):
+        return f"{target} is unreachable, is in maintenance, or cannot run the volume"
+    if (use := use_on(volume, target)) is not None and use.state is UseState.DETACHING:
+        return f"{target} is detaching it"
+    if is_interrupted(context, volume):
+        return "its head is unreachable, or has not assembled it"
+    legs = leg_statuses(context, volume).values()
+    if any(leg.away or leg.condition is LegCondition.HELD for leg in legs):
+        return "its writes wait for a leg"
+    if (pool := pool_report(context, volume)) is not None and pool.condition is PoolCondition.FULL:
+        return "its writes wait for space in its pool"
+    for segment in required_segments(volume):
+        committed = recovery_set(segment)
+        need = recovery_quorum(len(committed), segment.parity, in_doubt=segment.in_doubt)
+        if sum(reachable(context, extent) for extent in committed) < need:
+            return f"too few in-sync legs of {segment_name(volume, segment)} are reachable"
+    return ""

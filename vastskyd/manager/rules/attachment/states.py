@@ -1,0 +1,519 @@
+"""Advances the state of each attachment according to the hosts' reports."""
+
+from collections.abc import Callable
+
+import msgspec
+
+from vastskyd.manager.rules.attachment.attach import (
+    attach_on,
+    begin_detach,
+    is_interrupted,
+    next_standby,
+    with_boot_id,
+    with_unclean_head,
+)
+from vastskyd.manager.rules.attachment.detached_repair import finish_detach
+from vastskyd.manager.rules.attachment.hand_over import (
+    continue_hand_over,
+    fall_back,
+    refuse_hand_over,
+)
+from vastskyd.manager.rules.hosts.maintenance import keep_in_use
+from vastskyd.manager.state.absences import is_restarting
+from vastskyd.manager.state.clones import (
+    has_readers,
+    is_on_source,
+    readers_of,
+    source_error,
+    source_of,
+)
+from vastskyd.manager.state.context import PlanningContext, segment_name
+from vastskyd.manager.state.first_reports import awaited_hosts
+from vastskyd.manager.state.leg_status import (
+    assembly_progress,
+    required_segments,
+    suspect_legs,
+    volume_status,
+)
+from vastskyd.manager.state.node_status import volume_error
+from vastskyd.manager.state.support import unsupported
+from vastskyd.manager.state.uses import has_devices, knows_refusals
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.cluster.records import (
+    SERVING,
+    Attachment,
+    AttachmentState,
+    Leg,
+    LegState,
+    Role,
+    Segment,
+    Severity,
+    Volume,
+)
+from vastskyd.model.errors import (
+    TEXT_LENGTH_MAX,
+    BusyError,
+    ConflictError,
+    DamagedError,
+    DeniedError,
+    ExistsError,
+    UnreachableError,
+    VastskyError,
+    from_code,
+)
+from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, NodeId, VolumeId
+from vastskyd.model.revisions import revision_after_rebuild
+from vastskyd.model.state.capabilities import Capability
+from vastskyd.model.state.quorum import (
+    has_all_writes,
+    recovery_candidates,
+    recovery_quorum,
+    recovery_set,
+    spare_legs,
+    stale_leg_advice,
+)
+from vastskyd.model.state.reported_state import ExtentCondition, VolumeCondition, VolumeStatus
+
+# In these states the head keeps the volume.
+_KEPT = (AttachmentState.ATTACHING, AttachmentState.ATTACHED)
+
+
+def follow_attachments(context: PlanningContext) -> None:
+    """Advances each volume's attachment by applying the rule for its state."""
+    for volume in context.volumes():
+        if volume.attachment is None:
+            continue
+        _ATTACHMENT_RULES[volume.attachment.state](context, volume, volume.attachment)
+
+
+def _with_state(
+    context: PlanningContext, volume: Volume, attachment: Attachment, state: AttachmentState
+) -> None:
+    changed = msgspec.structs.replace(attachment, state=state, since_s=context.wall_s)
+    context.records.put(msgspec.structs.replace(volume, attachment=changed))
+
+
+def fenced_legs(context: PlanningContext, segment: Segment, epoch: int) -> list[ExtentId]:
+    """Returns the legs that recovery may use and whose hosts report this epoch or a later one."""
+    fenced = []
+    for extent in recovery_candidates(segment):
+        node = context.node_of(extent)
+        status = None if node is None else context.node_status.extent(node, extent)
+        if (
+            node is not None
+            and context.node_status[node].online
+            and status is not None
+            and status.epoch >= epoch
+            and status.condition is ExtentCondition.READY
+        ):
+            fenced.append(extent)
+    return fenced
+
+
+def awaited_source(context: PlanningContext, volume: Volume, epoch: int) -> Volume | None:
+    """Returns the source of a clone if it does not export the clone's legs for this epoch yet."""
+    source = source_of(context, volume)
+    for segment in () if source is None else required_segments(volume):
+        fenced = fenced_legs(context, segment, epoch)
+        if any(is_on_source(context, leg) and leg.extent not in fenced for leg in segment.legs):
+            return source
+    return None
+
+
+def _may_still_be_fenced(
+    context: PlanningContext, segment: Segment, fenced: list[ExtentId]
+) -> bool:
+    """Returns whether a leg is not fenced yet although its node is online and its disk works."""
+    for extent in recovery_set(segment):
+        disk = context.records.disk_of(extent)
+        if extent not in fenced and disk is not None and disk.state in SERVING:
+            node_status = context.node_status[disk.node]
+            status = node_status.extents.get(extent)
+            failed = status is not None and status.condition is ExtentCondition.FAILED
+            if node_status.online and not failed:
+                return True
+    return False
+
+
+def _in_sync_hosts(context: PlanningContext, volume: Volume) -> set[NodeId]:
+    extents = (extent for each in required_segments(volume) for extent in recovery_set(each))
+    return set(filter(None, map(context.node_of, extents)))
+
+
+def _has_restarting_host(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the host of an in-sync leg has been offline for only a moment, as when its
+    daemon or the manager restarts."""
+    return any(
+        is_restarting(context, node)
+        and context.monotonic_s - context.node_status[node].since_s
+        < context.policy.failover_delay_s
+        for node in _in_sync_hosts(context, volume)
+    )
+
+
+def _missing_quorum(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
+    """Describes a segment with too few fenced legs; empty if there is none.
+
+    Once a recovery quorum is fenced, the old head can acknowledge no more writes, and all
+    acknowledged writes can be read.
+    """
+    missing = ""
+    for segment in required_segments(volume):
+        fenced = fenced_legs(context, segment, attachment.epoch)
+        committed = len(recovery_set(segment))
+        need = recovery_quorum(committed, segment.parity, in_doubt=segment.in_doubt)
+        if segment.parity is None and (attachment.forced or not committed):
+            need = 1
+        if len(fenced) >= need:
+            continue
+        have = len(set(fenced).intersection(recovery_set(segment)))
+        missing = (
+            f"{segment_name(volume, segment)} has {have} of {committed} in-sync legs reachable and"
+            f" needs {need}"
+        )
+        if not is_journal(segment.index):
+            return missing
+        missing += f". {_force_advice(volume, attachment)}"
+    return missing
+
+
+def _force_advice(volume: Volume, attachment: Attachment) -> str:
+    if attachment.forced:
+        return "Enrol a disk with space for a new journal"
+    return (
+        "Restore its legs, or accept that data which was being written may be damaged:"
+        f" `vastskyctl volume attach {volume.name} HEAD --force`"
+    )
+
+
+def _only_suspect_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
+    """Describes a segment whose fenced legs may all lack an acknowledged write; empty if there is
+    none."""
+    for segment in () if attachment.forced else required_segments(volume):
+        suspect = suspect_legs(context, volume, segment) if segment.initialised else {}
+        fenced = fenced_legs(context, segment, attachment.epoch) if suspect else []
+        if suspect and not has_all_writes(len(recovery_set(segment)), fenced, suspect):
+            advice = stale_leg_advice(volume.name, suspect.values(), attachment.head)
+            return f"{segment_name(volume, segment)}: {advice}"
+    return ""
+
+
+def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
+    """Lets the new head assemble the volume once the old one is fenced."""
+    head = context.node_status[attachment.head]
+    # A head that rebooted into a kernel without the alignment check keeps its volumes.
+    lacking = head.lacks_for(volume, Role.HEAD, repair=True)
+    if volume.serving and volume.serving.mount and not attachment.mending:
+        lacking = lacking if head.has(Capability.MOUNTS) else Capability.MOUNTS
+    if lacking:
+        why = f"{attachment.head} has not reported that it supports {lacking.row.label}"
+        cause = None if head.report is None else unsupported(lacking, [attachment.head])
+        _fail_late_attach(context, volume, attachment, cause.message if cause else why, cause=cause)
+        return
+    if attachment.forced:
+        if _in_sync_hosts(context, volume).intersection(awaited_hosts(context)):
+            return  # their legs would be given up, with writes that the others may lack
+        volume = _replace_lost_journals(context, volume, attachment)
+    missing = _missing_quorum(context, volume, attachment)
+    if missing and awaited_source(context, volume, attachment.epoch):
+        _wait_for_source(context, volume, attachment)
+        return
+    if missing := missing or _only_suspect_legs(context, volume, attachment):
+        _fail_late_attach(context, volume, attachment, missing)
+        return
+    for segment in required_segments(volume):  # a leg that is not waited for falls behind
+        if _may_still_be_fenced(context, segment, fenced_legs(context, segment, attachment.epoch)):
+            return
+    is_urgent = attachment.forced or attachment.fences is not None
+    if not is_urgent and _has_restarting_host(context, volume):
+        return
+    if attachment.forced:
+        volume = _fail_unfenced_legs(context, volume, attachment)
+        volume = context.put_with_changed_data(volume)
+    volume = _settle_doubtful_legs(context, volume)
+    fenced = msgspec.structs.replace(with_boot_id(context, attachment), fences=None)
+    _with_state(context, volume, fenced, AttachmentState.ATTACHING)
+
+
+def _wait_for_source(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
+    """Only a fault of a clone's source is timed. Creating its pool and reading its mappings take
+    time in proportion to its size."""
+    if cause := source_error(context, volume):
+        _fail_late_attach(context, volume, attachment, cause.message, cause=cause)
+        return
+    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        context.clear_job_timers(job.id)
+
+
+def _replace_lost_journals(
+    context: PlanningContext, volume: Volume, attachment: Attachment
+) -> Volume:
+    """Gives up the journals without a recovery quorum, if nothing else prevents the attach.
+
+    Replaying a stale copy would undo acknowledged writes. A journal gets zeroed legs instead
+    (redundancy.py), which the head adopts as an empty journal.
+    """
+    if _has_restarting_host(context, volume) or not all(
+        spare_legs(each, len(fenced_legs(context, each, attachment.epoch))) >= 0
+        for each in volume.segments
+    ):
+        return volume
+    for segment in volume.segments:
+        if segment.parity is None:
+            continue
+        journal = volume.segment(segment.parity.journal)
+        fenced = fenced_legs(context, journal, attachment.epoch)
+        is_unwritten = not (journal.initialised or journal.in_doubt)
+        if (
+            len(fenced) >= recovery_quorum(max(1, len(recovery_set(journal))))
+            or _may_still_be_fenced(context, journal, fenced)
+            or (is_unwritten and (fenced or not journal.in_sync()))
+        ):
+            continue
+        volume = context.put_segment(volume, _without_legs(context, journal))
+        message = (
+            f"volume {volume.name}: the journal of segment {segment.index} is lost and is replaced;"
+            " data that was being written there may be damaged: verify it, and scrub the volume"
+        )
+        context.event(Severity.ERROR, "journal-lost", volume.id, message)
+    return volume
+
+
+def _without_legs(context: PlanningContext, journal: Segment) -> Segment:
+    """Returns the journal as an unwritten one with only failed legs."""
+    lost = [leg.extent for leg in journal.legs]
+    lost += [
+        ExtentId(context.new_token(SHORT_ID_DIGITS)) for _ in range(journal.copies - len(lost))
+    ]
+    legs = tuple(Leg(extent=each, state=LegState.FAILED, since_s=context.wall_s) for each in lost)
+    return msgspec.structs.replace(journal, legs=legs, initialised=False, in_doubt=False)
+
+
+def _fail_unfenced_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> Volume:
+    """Fails the legs that a forced attach omits, since they may hold newer writes. A leg with
+    parity is kept: md may find that it is needed, and otherwise rebuilds all of it."""
+    for segment in required_segments(volume):
+        if segment.parity is not None:
+            continue
+        fenced = fenced_legs(context, segment, attachment.epoch)
+        lost = {leg: LegState.FAILED for leg in recovery_set(segment) if leg not in fenced}
+        volume = context.put_segment(volume, context.with_leg_states(segment, lost))
+    return volume
+
+
+def _settle_doubtful_legs(context: PlanningContext, volume: Volume) -> Volume:
+    """Resolves in-doubt segments after a database rebuild.
+
+    All possible members of the in-sync set are reachable, so they become the set, with a revision
+    higher than any on a disk.
+    """
+    for segment in required_segments(volume):
+        if segment.in_doubt:
+            joining = dict.fromkeys(segment.in_state(LegState.JOINING), LegState.IN_SYNC)
+            after = context.with_leg_states(segment, joining)
+            revision = revision_after_rebuild(segment.revision)
+            after = msgspec.structs.replace(after, revision=revision)
+            volume = context.put_segment(volume, after)
+    return volume
+
+
+def _fail_late_attach(
+    context: PlanningContext,
+    volume: Volume,
+    attachment: Attachment,
+    why: str,
+    status: VolumeStatus | None = None,
+    cause: VastskyError | None = None,
+) -> None:
+    """Fails the attach job if it has waited too long. The error code and the hint come from
+    `cause`, or else from `status`, which the head reports."""
+    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        if not _has_waited_too_long(context, job, attachment, status):
+            continue
+        message = f"volume {volume.name} was not attached: {why}"
+        error = volume_error(volume, attachment, status, message)
+        context.fail_job(job, from_code(cause.code, message, cause.hint) if cause else error)
+        if has_devices(volume):
+            fall_back(context, volume, attachment)
+        elif not volume.standby:  # with standby heads, the attach is retried until it succeeds
+            begin_detach(context, volume, attachment)
+        context.event(Severity.ERROR, "attach-failed", volume.id, f"volume {volume.name}: {why}")
+
+
+def _has_waited_too_long(
+    context: PlanningContext, job: Job, attachment: Attachment, status: VolumeStatus | None
+) -> bool:
+    patience_s = 0.0 if _is_final(attachment, status) else context.policy.attach_timeout_s
+    progress = assembly_progress(status)  # each new value starts a new timer
+    return context.job_waited_s(job, f"{attachment.state} {progress}") >= patience_s
+
+
+def _is_final(attachment: Attachment, status: VolumeStatus | None) -> bool:
+    """Returns whether waiting is useless, because another device has the volume's name, or
+    because the volume cannot be unlocked."""
+    return (
+        status is not None
+        and status.epoch == attachment.epoch
+        and status.error_code in (ExistsError.code, DeniedError.code, DamagedError.code)
+    )
+
+
+def _attaching(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
+    """Marks the volume as attached once its head reports it as active."""
+    node_status = context.node_status[attachment.head]
+    status = node_status.volumes.get(volume.id)
+    current = node_status.fresh and status is not None and status.epoch == attachment.epoch
+    active = status is not None and status.condition is VolumeCondition.ACTIVE
+    # After a repair on this head, its report may still describe the volume without a device.
+    if current and status is not None and active and (status.exposed or attachment.mending):
+        # The array shows which legs are behind, and `follow_head` has recorded it.
+        clean = msgspec.structs.replace(volume, unclean=False, unclean_heads=())
+        if not attachment.mending:  # `begin_detach` sets it again
+            attachment = msgspec.structs.replace(attachment, boot_id="")
+        _with_state(context, clean, attachment, AttachmentState.ATTACHED)
+        jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
+        for job in () if volume.shared else jobs:  # that also waits for its users (uses.py)
+            context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
+        _announce(context, volume, attachment)
+        return
+    message = (status and status.message) or "its head has not assembled it yet"
+    _fail_late_attach(context, volume, attachment, message, status)
+
+
+def _announce(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
+    """Emits an event that says why the volume was attached."""
+    what, where = f"volume {volume.name} is", f"on {attachment.head}"
+    if not attachment.mending:
+        context.event(Severity.INFO, "volume-attached", volume.id, f"{what} attached {where}")
+    elif has_readers(volume):
+        message = f"{what} read by {readers_of(volume)} {where}"
+        context.event(Severity.INFO, "volume-read", volume.id, message)
+    else:
+        context.event(Severity.INFO, "volume-mending", volume.id, f"{what} being repaired {where}")
+
+
+def _attached(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
+    """Ends an attach job that waits for a rebooted head. If it fails, the head keeps trying."""
+    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        status = volume_status(context, volume)
+        if not is_interrupted(context, volume):
+            if not volume.shared:
+                context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
+        elif _has_waited_too_long(context, job, attachment, status):
+            why = (status and status.message) or "its head has not assembled it yet"
+            message = f"volume {volume.name} is not available on {attachment.head}: {why}"
+            context.fail_job(job, volume_error(volume, attachment, status, message))
+
+
+def _detaching(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
+    """Ends the attachment once the head has removed the volume's devices, or keeps it if the volume
+    is in use.
+    """
+    node_status = context.node_status[attachment.head]
+    status: VolumeStatus | None = node_status.volumes.get(volume.id)
+    jobs = context.running_jobs(JobKind.DETACH, subject=volume.id)
+    is_moving = attachment.then is not None and not attachment.mending
+    if not node_status.current:
+        _fail_late_detach(context, volume, attachment, jobs)
+    elif status is None and attachment.mending:
+        finish_detach(context, volume, attachment)
+    elif status is None:
+        _detached(context, volume, attachment)
+    elif status.condition is VolumeCondition.IN_USE and (jobs or is_moving):
+        users = "; ".join(status.users) or "it is open"
+        keeping = msgspec.structs.replace(attachment, then=None)
+        _with_state(context, volume, keeping, AttachmentState.ATTACHED)
+        if is_moving and volume.shared:
+            refuse_hand_over(context, volume, users)
+        if not jobs:
+            keep_in_use(context, volume, users)
+        for job in jobs:
+            why = f"volume {volume.name} is in use: {users}"[:TEXT_LENGTH_MAX]
+            context.records.put(msgspec.structs.replace(job, message=why))
+    else:
+        _fail_late_detach(context, volume, attachment, jobs)
+
+
+def _refusal_of(detach: Job) -> str:
+    """Returns who keeps the volume open; empty unless a head has refused the detach. A running
+    detach job stores no other message."""
+    return detach.message
+
+
+def refuse_detach(context: PlanningContext, job: Job) -> None:
+    """Fails the detach job of a volume in use, once its head knows that the volume stays attached.
+    Before that, the head would remove the volume as soon as its users closed it."""
+    volume, refusal = context.records.volumes.get(VolumeId(job.subject)), _refusal_of(job)
+    attachment = None if volume is None else volume.attachment
+    if not refusal or volume is None or attachment is None or attachment.state not in _KEPT:
+        return
+    node_status = context.node_status[attachment.head]
+    status = node_status.volumes.get(volume.id)
+    is_active = status is not None and status.condition is VolumeCondition.ACTIVE
+    is_known = (node_status.current and is_active) or not node_status.online
+    if (is_known and knows_refusals(context, volume)) or context.job_waited_s(
+        job, "refusal"
+    ) >= context.policy.attach_timeout_s:
+        raise BusyError(refusal)
+
+
+def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
+    if volume.shared and attachment.then is not None:
+        continue_hand_over(context, volume, attachment)
+        return
+    context.records.put(
+        msgspec.structs.replace(with_unclean_head(context, volume), attachment=None)
+    )
+    for job in context.running_jobs(JobKind.REBUILD, subject=volume.id):
+        context.fail_job(job, ConflictError(f"it continues when volume {volume.name} is attached"))
+    for job in context.running_jobs(JobKind.DETACH, subject=volume.id):
+        context.end_job(job, f"volume {volume.name} detached from {attachment.head}")
+    message = f"volume {volume.name} is detached from {attachment.head}"
+    context.event(Severity.INFO, "volume-detached", volume.id, message)
+    if attachment.then is not None:  # the head is entering maintenance
+        free = context.records.volumes[volume.id]
+        attach_on(context, free, next_standby(context, free) or attachment.head)
+
+
+def _unfenced(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
+    """Detaches the volume when its last head no longer has it, or is fenced."""
+    node_status = context.node_status[attachment.head]
+    is_down = node_status.current and volume.id not in node_status.volumes
+    if is_down or not _missing_quorum(context, volume, attachment):
+        _detached(context, volume, attachment)
+    else:
+        jobs = context.running_jobs(JobKind.DETACH, subject=volume.id)
+        _fail_late_detach(context, volume, attachment, jobs)
+
+
+def _fail_late_detach(
+    context: PlanningContext, volume: Volume, attachment: Attachment, jobs: list[Job]
+) -> None:
+    """Fails the detach job if it has waited too long. The head still detaches when it can."""
+    node_status = context.node_status[attachment.head]
+    status = node_status.volumes.get(volume.id)
+    message = f"volume {volume.name} is not detached: "
+    error: VastskyError
+    if not node_status.online:
+        message += f"its head {attachment.head} is unreachable and detaches it when it returns"
+        error = UnreachableError(
+            message,
+            hint=f"wait for {attachment.head}; an attach on another head fences it:"
+            f" `vastskyctl volume attach {volume.name} HEAD`",
+        )
+    else:
+        message += (status and status.message) or "its head has not removed its devices yet"
+        error = volume_error(volume, attachment, status, message)
+    for job in jobs:
+        if context.job_waited_s(job, "detach") >= context.policy.attach_timeout_s:
+            context.fail_job(job, error)
+
+
+_ATTACHMENT_RULES: dict[AttachmentState, Callable[[PlanningContext, Volume, Attachment], None]] = {
+    AttachmentState.FENCING: _fencing,
+    AttachmentState.ATTACHING: _attaching,
+    AttachmentState.ATTACHED: _attached,
+    AttachmentState.DETACHING: _detaching,
+    AttachmentState.UNFENCED: _unfenced,
+}

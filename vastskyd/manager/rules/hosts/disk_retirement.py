@@ -1,0 +1,206 @@
+"""Retires disks. Their legs first move to other disks, and then the disk's record is deleted.
+
+If the disk's host is dead, its legs are rebuilt elsewhere at once, and the data on the disk stays
+there.
+"""
+
+import msgspec
+
+from vastskyd.manager.rules.hosts.disk_discovery import remember_retired
+from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
+from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.extension import CANCELLED
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.cluster.records import SERVING, Disk, DiskState, LegState, Segment, Severity
+from vastskyd.model.errors import BusyError, CancelledError, ConflictError, VastskyError
+from vastskyd.model.ids import DiskId, NodeId
+from vastskyd.model.state.quorum import spare_legs
+from vastskyd.model.state.reported_state import ExtentCondition
+
+CURRENT = (LegState.IN_SYNC, LegState.JOINING)
+
+
+def retire(context: PlanningContext, disk: Disk) -> Job:
+    """Starts the retirement and returns its job. An unused disk is retired at once. Raises
+    BusyError if the disk's data cannot be moved."""
+    for job in context.running_jobs(JobKind.RETIRE, subject=disk.id):
+        return job
+    legs = legs_on(context, disk)
+    if context.is_dead(disk.node) and (lost := volumes_only_on(context, disk)):
+        raise BusyError(
+            f"{disk.node} is unreachable, and {disk_name(disk)} holds {sole_data(context, lost)}",
+            hint=host_hint(disk.node, lost),
+        )
+    if context.is_dead(disk.node):
+        check_parity_legs(context, disk, BusyError)
+    alone = sorted(
+        {volume.name for volume, s, _ in legs if not LAYOUTS[volume.layout_of(s)].redundant}
+    )
+    if alone:
+        raise BusyError(
+            f"{disk_name(disk)} holds the only copy of {', '.join(alone)}",
+            hint=f"add a copy to each volume first: `vastskyctl volume set {alone[0]} --copies 2`",
+        )
+    if legs and disk.state not in SERVING:
+        names = sorted({volume.name for volume, _, _ in legs})
+        raise BusyError(
+            f"{disk_name(disk)} holds legs of {', '.join(names)}",
+            hint=(
+                "they are rebuilt elsewhere if there is space (`vastskyctl status` reports a "
+                "shortage); retire the disk afterwards"
+            ),
+        )
+    job = context.start_job(
+        JobKind.RETIRE, disk.id, disk_name(disk), total_bytes=_bytes_on(context, disk)
+    )
+    if legs:
+        message = f"{disk_name(disk)} is being emptied"
+        context.event(Severity.INFO, "disk-draining", disk.id, message)
+    _continue_retirement(context, disk)
+    return context.records.jobs[job.id]
+
+
+def volumes_only_on(context: PlanningContext, disk: Disk) -> list[str]:
+    """Returns the volumes whose data cannot be read without this disk's host."""
+    return sorted(
+        {
+            volume.name
+            for volume, segment, leg in legs_on(context, disk)
+            if leg.state in CURRENT
+            and not is_journal(segment.index)
+            and depends_on(context, segment, disk.node)
+        }
+    )
+
+
+def check_parity_legs(context: PlanningContext, disk: Disk, error: type[VastskyError]) -> None:
+    """Raises `error` if a lost head may have dropped a parity leg without reporting that. The leg
+    on this disk would then be needed, and only assembling the array tells."""
+    for volume, segment, leg in legs_on(context, disk):
+        on = volume.attachment
+        is_head_dead = on is not None and context.is_dead(on.head)
+        is_written = segment.parity is not None and segment.initialised
+        if is_written and leg.state in CURRENT and (volume.unclean or is_head_dead):
+            command = (
+                f"`vastskyctl volume attach {volume.name} HEAD`"
+                if volume.user_attachment() is None
+                else f"`vastskyctl volume failover {volume.name} HEAD`"
+            )
+            raise error(
+                f"{disk.node} is unreachable, and volume {volume.name} may need its leg there:"
+                " the other legs have not been checked since the volume lost its head",
+                hint=f"{command} checks them; if that waits, restore {disk.node}, or delete the"
+                " volume",
+            )
+
+
+def depends_on(context: PlanningContext, segment: Segment, node: NodeId) -> bool:
+    """Returns whether the in-sync legs on other hosts lack some of the segment's data."""
+    elsewhere = [each for each in segment.in_sync() if context.node_of(each) not in (None, node)]
+    return spare_legs(segment, len(elsewhere)) < 0
+
+
+def sole_data(context: PlanningContext, names: list[str]) -> str:
+    """Describes what is lost of these volumes. A leg with parity is not a copy."""
+    if any(context.records.volume(name).journals for name in names):
+        return f"data of {', '.join(names)} that the other hosts cannot restore"
+    return f"the only copy of {', '.join(names)}"
+
+
+def host_hint(node: NodeId, volumes_only_on: list[str]) -> str:
+    """Returns the hint for volumes that only an unreachable host holds."""
+    return (
+        f"wait for {node}; or, if it is permanently lost, delete the volumes that were lost with "
+        f"it: `vastskyctl volume delete {volumes_only_on[0]}`"
+    )
+
+
+def follow_retirement(context: PlanningContext, job: Job) -> None:
+    disk = context.records.disks.get(DiskId(job.subject))
+    if disk is not None:
+        _continue_retirement(context, disk)
+
+
+def _continue_retirement(context: PlanningContext, disk: Disk) -> None:
+    """Deletes the disk's record once no leg is left on it. A disk that was missing when its
+    retirement began is marked as draining when it returns."""
+    if disk.state is DiskState.ONLINE:
+        disk = msgspec.structs.replace(disk, state=DiskState.DRAINING)
+        context.records.put(disk)
+    if legs_on(context, disk) or _is_being_wiped(context, disk):
+        return
+    dead = context.is_dead(disk.node)
+    then = f"; if {disk.node} returns, the disk's contents are left unchanged" if dead else ""
+    remove_disk(context, disk, f"{disk_name(disk)} retired{then}")
+
+
+def _is_being_wiped(context: PlanningContext, disk: Disk) -> bool:
+    statuses = [
+        context.node_status.extent(disk.node, extent.id)
+        for extent in context.records.extents_on(disk.id)
+    ]
+    left = [
+        status
+        for status in statuses
+        if status is None or status.condition is not ExtentCondition.FAILED
+    ]
+    return bool(left) and disk.state in SERVING and not context.is_dead(disk.node)
+
+
+def remove_disk(context: PlanningContext, disk: Disk, message: str) -> None:
+    """Deletes the disk's record and ends its jobs with this message."""
+    for extent in context.records.extents_on(disk.id):
+        context.release_extent(extent.id)
+    context.records.delete(disk)
+    remember_retired(context, disk)
+    for job in context.running_jobs(JobKind.RETIRE, subject=disk.id):
+        context.end_job(job, message)
+    for job in context.running_jobs(JobKind.ENROL, subject=disk.id):
+        context.fail_job(job, ConflictError(message))
+    context.event(Severity.INFO, "disk-retired", disk.id, f"{disk_name(disk)} is retired")
+
+
+def cancel_retirement(context: PlanningContext, job: Job) -> None:
+    """Cancels the retirement. Legs that have moved stay where they are."""
+    disk = context.records.disks.get(DiskId(job.subject))
+    if disk is None:
+        raise ConflictError(
+            f"job {job.id} cannot be cancelled now: the disk is retired",
+            hint=f"enrol it again: `vastskyctl disk enrol {job.about} --wipe`",
+        )
+    context.fail_job(job, CancelledError(CANCELLED))
+    if disk.state is DiskState.DRAINING:
+        context.records.put(msgspec.structs.replace(disk, state=DiskState.ONLINE))
+    message = f"{disk_name(disk)} stays in use: its retirement was cancelled"
+    context.event(Severity.INFO, "disk-kept", disk.id, message)
+
+
+def retirement_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
+    """Returns the bytes that have been moved off the disk, and a description of what remains."""
+    disk = context.records.disks.get(DiskId(job.subject))
+    if disk is None:
+        return job.total_bytes, ""
+    left_bytes = _bytes_on(context, disk)
+    return max(0, job.total_bytes - left_bytes), _retirement_outlook(context, disk)
+
+
+def _retirement_outlook(context: PlanningContext, disk: Disk) -> str:
+    legs = legs_on(context, disk)
+    if context.node_status[disk.node].online:
+        return outlook(context, disk) if legs else "its former contents are being wiped"
+    if not legs:
+        return (
+            f"{disk.node} is unreachable; unless it returns, the disk is removed without being "
+            "wiped"
+        )
+    names = ", ".join(sorted({volume.name for volume, _, _ in legs}))
+    message = f"{disk.node} is unreachable: the legs of {names} are rebuilt elsewhere"
+    if volumes_without_space(context, disk):
+        message = f"{disk.node} is unreachable, and {outlook(context, disk)}"
+    return f"{message}; if it is permanently lost: `vastskyctl node remove {disk.node}`"
+
+
+def _bytes_on(context: PlanningContext, disk: Disk) -> int:
+    return sum(segment.length_bytes for _, segment, _ in legs_on(context, disk))

@@ -1,0 +1,175 @@
+"""Prepares hosts for planned downtime: their volumes move to standby heads first, and their copies
+are not rebuilt while they are off."""
+
+import msgspec
+
+from vastskyd.manager.rules.attachment.attach import begin_detach, next_standby
+from vastskyd.manager.rules.hosts.switch_off import (
+    attached_to,
+    is_unmirrored,
+    legs_of,
+    obstacles,
+    ready_message,
+    to_copy,
+)
+from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change
+from vastskyd.manager.rules.legs.transport_changes import paused_change_notes
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.maintenance import Maintenance
+from vastskyd.model.cluster.records import AttachmentState, Node, Severity, Volume
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.revisions import generation_of
+from vastskyd.model.times import format_duration
+
+
+def follow_maintenance(context: PlanningContext) -> None:
+    for node in list(context.records.nodes.values()):
+        plan = node.maintenance
+        if plan is None:
+            continue
+        online = context.node_status[node.id].online
+        report = context.node_status[node.id].report
+        if context.wall_s >= plan.until_s:
+            end_maintenance(context, node, "its time limit has expired")
+        elif plan.until_back and online and _has_returned(context, node, plan):
+            end_maintenance(context, node, "it is back")
+        elif plan.until_back and report and online and not (plan.life or plan.shutting_down):
+            known = msgspec.structs.replace(plan, boot_id=report.boot_id, life=report.life)
+            _put(context, node, known)
+        elif not (online or plan.left or first_report_left_s(context, node.id)):
+            _put(context, node, msgspec.structs.replace(plan, left=True))
+        elif online and (plan.shutting_down or not awaited_hosts(context)):
+            _move_volumes(context, node, plan)
+            if plan.empty:
+                _move_single_copies(context, node)
+            _end_job(context, node, plan)
+
+
+def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bool:
+    """Returns whether the node was offline. All nodes are offline for a manager that has just
+    started, so only their reports show whether they have restarted meanwhile."""
+    report = context.node_status[node.id].report
+    if plan.left or report is None:
+        return plan.left
+    if plan.life:
+        return report.life != plan.life
+    if plan.shutting_down or plan.boot_id not in ("", report.boot_id):
+        return report.boot_id != plan.boot_id
+    # The maintenance began before the node's first report, or under release 0.3.0.
+    is_new_daemon = report.first_generation == generation_of(report.revision)
+    return is_new_daemon and (plan.began_offline or bool(plan.boot_id))
+
+
+def _end_job(context: PlanningContext, node: Node, plan: Maintenance) -> None:
+    jobs = context.running_jobs(JobKind.MAINTAIN, subject=node.id)
+    if jobs and not any(obstacles(context, node, plan)):
+        for job in jobs:
+            context.end_job(job, ready_message(context, node, plan))
+
+
+def _put(context: PlanningContext, node: Node, plan: Maintenance | None) -> None:
+    context.records.put(msgspec.structs.replace(node, maintenance=plan))
+
+
+def end_maintenance(context: PlanningContext, node: Node, why: str) -> None:
+    """Ends the maintenance. Volumes that have moved stay there. A job that still waits fails, since
+    the host was never ready to be switched off."""
+    _put(context, node, None)
+    message = f"the maintenance of node {node.id} has ended: {why}"
+    context.event(Severity.INFO, "maintenance-ended", node.id, message)
+    for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
+        context.fail_job(job, ConflictError(message))
+
+
+# --- volumes that are attached there --------------------------------------------------------
+
+
+def _move_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> None:
+    """Starts detaching the volumes that a standby head can take over (attachment_states.py)."""
+    for volume in attached_to(context, node):
+        attachment = volume.attachment
+        if (
+            attachment is None
+            or attachment.mending
+            or attachment.state is not AttachmentState.ATTACHED
+            or volume.id in plan.stays
+        ):
+            continue
+        if (head := next_standby(context, volume)) is None:
+            continue
+        if not volume.shared:
+            begin_detach(context, volume, attachment, then=head)
+        elif volume.move_to is None and not plan.shutting_down:
+            context.records.put(msgspec.structs.replace(volume, move_to=head))
+
+
+def keep_in_use(context: PlanningContext, volume: Volume, users: str) -> None:
+    """Records that the volume is in use and cannot move, so that the move is not retried."""
+    if volume.attachment is not None:
+        keep_on(context, volume.attachment.head, volume, users)
+
+
+def keep_on(context: PlanningContext, head: NodeId, volume: Volume, why: str) -> None:
+    node = context.records.nodes.get(head)
+    if node is not None and node.maintenance is not None:
+        stays = {**node.maintenance.stays, volume.id: why}
+        _put(context, node, msgspec.structs.replace(node.maintenance, stays=stays))
+
+
+# --- emptying -------------------------------------------------------------------------------
+
+
+def _move_single_copies(context: PlanningContext, node: Node) -> None:
+    """Starts copying unmirrored segments to other hosts, one segment of a volume at a time.
+    migration.py moves the legs of mirrored segments."""
+    for volume_id in {v.id: None for v, s, _ in legs_of(context, node) if is_unmirrored(v, s)}:
+        volume = context.records.volumes[volume_id]
+        if any(each.layout or each.change for each in volume.segments):
+            continue
+        for segment in volume.segments:
+            marked = to_copy(volume, segment)
+            is_here = context.node_of(segment.legs[0].extent) == node.id
+            if is_here and not lacks_space_for_change(context, volume, marked):
+                context.put_segment(volume, marked)
+                break
+
+
+# --- status ---------------------------------------------------------------------------------
+
+
+def maintenance_note(context: PlanningContext, node: Node) -> str:
+    """Returns a sentence about the maintenance; empty if there is none."""
+    plan = node.maintenance
+    if plan is None:
+        return ""
+    left = format_duration(max(0.0, plan.until_s - context.wall_s))
+    if plan.until_back and not context.node_status[node.id].online:
+        return f"shut down, and expected back within {left}"
+    return f"in maintenance for {left} more; `vastskyctl node resume {node.id}` ends it"
+
+
+def maintenance_notes(context: PlanningContext) -> tuple[str, ...]:
+    """Returns a sentence for each node in maintenance that is online (others are problems), and for
+    the work that it pauses."""
+    return tuple(
+        f"node {node.id} is {maintenance_note(context, node)}"
+        for node in context.records.nodes.values()
+        if node.maintenance is not None and context.node_status[node.id].online
+    ) + paused_change_notes(context)
+
+
+def maintenance_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
+    """Returns the bytes that have left the node, if it is being emptied, and what is waited for."""
+    node = context.records.nodes.get(NodeId(job.subject))
+    if node is None or node.maintenance is None:
+        return job.total_bytes, ""
+    left_bytes = bytes_on(context, node) if job.total_bytes else 0
+    waits_for = "; ".join(obstacles(context, node, node.maintenance))
+    return max(0, job.total_bytes - left_bytes), waits_for
+
+
+def bytes_on(context: PlanningContext, node: Node) -> int:
+    return sum(segment.length_bytes for _, segment, _ in legs_of(context, node))

@@ -1,0 +1,163 @@
+"""Removes nodes from the cluster.
+
+A reachable node must be empty. A dead one is removed together with its disks if other hosts have
+all of their data.
+"""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from vastskyd.manager.rules.attachment.attach import fence_dead_head
+from vastskyd.manager.rules.attachment.detached_repair import finish_detach
+from vastskyd.manager.rules.hosts.disk_retirement import (
+    CURRENT,
+    check_parity_legs,
+    host_hint,
+    remove_disk,
+    sole_data,
+    volumes_only_on,
+)
+from vastskyd.manager.rules.legs.migration import legs_on
+from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
+from vastskyd.manager.state.leg_status import required_segments, suspect_legs
+from vastskyd.manager.state.uses import use_on
+from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.records import AttachmentState, Disk, LegState, Node, Severity, Volume
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.times import format_duration
+
+
+def remove(context: PlanningContext, node: Node) -> None:
+    """Removes the node, or raises ConflictError with the reason and the next step."""
+    disks = [disk for disk in context.records.disks.values() if disk.node == node.id]
+    if context.is_dead(node.id):
+        _check_lost(context, node.id, disks)
+        _fence_head(context, node.id)
+        for disk in disks:
+            _fail_legs(context, disk)
+            remove_disk(context, disk, f"{disk_name(disk)} is removed together with node {node.id}")
+    else:
+        _check_empty(context, node.id, disks)
+    for volume in list(context.records.volumes.values()):
+        if node.id in volume.standby:
+            standby = tuple(head for head in volume.standby if head != node.id)
+            context.records.put(msgspec.structs.replace(volume, standby=standby))
+    for volume in list(context.records.volumes.values()):
+        attachment = volume.attachment
+        if attachment is not None and attachment.mending and attachment.head == node.id:
+            finish_detach(context, volume, attachment)
+    for target in list(context.records.backup_targets.values()):
+        if target.head == node.id:
+            context.records.put(msgspec.structs.replace(target, head=NodeId("")))
+    context.records.delete(node)
+    context.event(Severity.INFO, "node-removed", node.id, f"node {node.id} is removed")
+
+
+# --- reachable nodes ---------------------------------------------------------------------
+
+
+def _check_empty(context: PlanningContext, node: NodeId, disks: list[Disk]) -> None:
+    volumes = _attached_on(context, node)
+    volumes += [v for v in context.records.volumes.values() if use_on(v, node) and v not in volumes]
+    if not disks and not volumes:
+        return
+    wait = _removal_hint(context, node)
+    if disks:
+        raise ConflictError(
+            f"node {node} still has disks: {', '.join(map(disk_name, disks))}",
+            hint=wait or f"retire each first: `vastskyctl disk retire {disk_name(disks[0])}`",
+        )
+    names = [volume.name for volume in volumes]
+    raise ConflictError(
+        f"node {node} has volumes attached: {', '.join(names)}",
+        hint=wait or f"detach each first: `vastskyctl volume detach {names[0]}`",
+    )
+
+
+def _attached_on(context: PlanningContext, node: NodeId) -> list[Volume]:
+    return [
+        volume
+        for volume in context.records.volumes.values()
+        if (attachment := volume.user_attachment()) is not None and attachment.head == node
+    ]
+
+
+def _removal_hint(context: PlanningContext, node: NodeId) -> str:
+    """Returns when an unreachable node can be removed with its disks; empty if it is reachable."""
+    node_status = context.node_status[node]
+    if node_status.online or node_status.reached_by is not None:
+        return ""
+    away_s = node_status.unreachable_s(context.monotonic_s)
+    return (
+        f"it has been unreachable for {format_duration(away_s)}; after {DEAD_S:.0f} s it can be"
+        " removed together with them"
+    )
+
+
+# --- dead nodes --------------------------------------------------------------------------
+
+
+def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> None:
+    """Raises ConflictError if data would be lost, or if a head still uses a leg on the node."""
+    if lost := sorted({name for disk in disks for name in volumes_only_on(context, disk)}):
+        raise ConflictError(
+            f"{node} is unreachable and holds {sole_data(context, lost)}",
+            hint=host_hint(node, lost),
+        )
+    for disk in disks:
+        check_parity_legs(context, disk, ConflictError)
+    if trusted := sorted({name for disk in disks for name in _only_trusted_on(context, disk)}):
+        raise ConflictError(
+            f"{node} is unreachable and holds the only copy of {', '.join(trusted)} that is known"
+            " to be current",
+            hint=f"wait for {node}; or accept the possible loss of the last writes: `vastskyctl"
+            f" volume attach {trusted[0]} HEAD --force`",
+        )
+    used = {
+        volume.name
+        for disk in disks
+        for volume, _, leg in legs_on(context, disk)
+        if leg.state in CURRENT and volume.attachment is not None and volume.attachment.head != node
+    }
+    if used:
+        raise ConflictError(
+            f"the legs on {node} are still being removed from {', '.join(sorted(used))}",
+            hint=f"try again in a moment; `vastskyctl volume show {min(used)}` shows its legs",
+        )
+
+
+def _only_trusted_on(context: PlanningContext, disk: Disk) -> Iterator[str]:
+    """Yields the volumes whose in-sync legs on other hosts are all suspect, or that have a journal
+    only on this host."""
+    for volume, segment, leg in legs_on(context, disk):
+        suspect = suspect_legs(context, volume, segment) if segment.initialised else {}
+        others = {each for each in segment.in_sync() if context.node_of(each) != disk.node}
+        is_needed = leg.state is LegState.IN_SYNC and segment in required_segments(volume)
+        if is_needed and others <= suspect.keys():
+            yield volume.name
+
+
+def _fence_head(context: PlanningContext, node: NodeId) -> None:
+    """Fences the head for all its volumes. Should it still run, it can acknowledge no write."""
+    for volume in _attached_on(context, node):
+        for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
+            context.fail_job(job, ConflictError(f"node {node} was removed"))
+        attachment = volume.user_attachment()
+        if attachment is not None and attachment.state is not AttachmentState.UNFENCED:
+            fence_dead_head(context, volume)
+            message = f"volume {volume.name} is being detached from {node}, which was removed"
+            context.event(Severity.WARNING, "head-fenced", volume.id, message)
+
+
+def _fail_legs(context: PlanningContext, disk: Disk) -> None:
+    """Marks the disk's legs as failed, so that they are replaced. If one was in sync, only the dead
+    host may know which other legs are current. The segment is then in doubt: all other legs of the
+    set are needed until an array was assembled from them."""
+    for volume, segment, leg in legs_on(context, disk):
+        after = msgspec.structs.replace(
+            context.with_leg_states(segment, {leg.extent: LegState.FAILED}),
+            in_doubt=segment.in_doubt or (segment.initialised and leg.state is LegState.IN_SYNC),
+        )
+        context.put_segment(context.records.volumes[volume.id], after)

@@ -1,0 +1,362 @@
+"""Decides whether a host in maintenance can be switched off, and describes the consequences."""
+
+import math
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
+from vastskyd.manager.rules.hosts.managers import managers_of
+from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change
+from vastskyd.manager.rules.legs.migration import host_shortages, volumes_without_space
+from vastskyd.manager.rules.legs.redundancy import rebuild_bytes
+from vastskyd.manager.rules.legs.transport_changes import is_switching
+from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
+from vastskyd.manager.state.alignment import copy_obstacle
+from vastskyd.manager.state.caches import is_cached
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.first_reports import awaited_hosts
+from vastskyd.manager.state.leg_status import leg_statuses, reachable
+from vastskyd.manager.state.space.geometry import count_domains
+from vastskyd.manager.state.uses import use_on
+from vastskyd.manager.state.waiting import waiting_for_disks
+from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.maintenance import Maintenance
+from vastskyd.model.cluster.records import Leg, LegState, Node, Segment, Volume
+from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.state.quorum import spare_legs, write_quorum
+from vastskyd.model.state.reported_state import LegCondition
+from vastskyd.model.times import format_duration
+from vastskyd.model.units import format_size
+
+_COMPLETE = (LegState.IN_SYNC, LegState.JOINING)
+_NAMES_MAX = 10
+
+
+def legs_of(context: PlanningContext, node: Node) -> Iterator[tuple[Volume, Segment, Leg]]:
+    for disk in context.records.disks_of(node.id):
+        yield from context.records.legs_on(disk.id)
+
+
+def _needed_legs(context: PlanningContext, node: Node) -> Iterator[tuple[Volume, Segment, Leg]]:
+    """Yields the complete legs on the node, including those of clones in its volumes' pools, and
+    new legs with parity that are being filled: they may take over at any time."""
+    for disk in (*context.records.disks_of(node.id), *context.records.pools_on(node.id)):
+        for volume, segment, leg in context.records.legs_on(disk.id):
+            change = segment.change
+            if leg.state in _COMPLETE or (change and change.parity and leg in change.legs):
+                yield volume, segment, leg
+
+
+def attached_to(context: PlanningContext, node: Node) -> list[Volume]:
+    found = context.records.indexes.attached_on.get(node.id, frozenset[VolumeId]())
+    return [context.records.volumes[volume] for volume in sorted(found)]
+
+
+def only_copies(context: PlanningContext, node: Node) -> list[str]:
+    """Returns the names of the volumes that have all legs of a segment on the node, including
+    the legs to which it is being copied."""
+    return sorted(
+        {
+            volume.name
+            for volume, segment, _ in legs_of(context, node)
+            if all(context.node_of(leg.extent) == node.id for leg in segment.all_legs())
+            and not _awaits_copy(context, node, volume, segment)
+        }
+    )
+
+
+def overloaded(context: PlanningContext, node: Node) -> list[str]:
+    """Returns the names of the volumes that have more legs of a segment on the node than their
+    parity can replace, and are not being copied elsewhere."""
+    return sorted(
+        {
+            volume.name
+            for volume, segment, _ in legs_of(context, node)
+            if segment.parity is not None
+            and sum(context.node_of(leg.extent) == node.id for leg in segment.legs)
+            > segment.parity.parity_legs
+            and not any(each.change for each in volume.segments)
+        }
+    )
+
+
+def _awaits_copy(context: PlanningContext, node: Node, volume: Volume, segment: Segment) -> bool:
+    """Returns whether the segment lacks a copy that the volume's other segments have elsewhere, as
+    after its pool grew while a host was unavailable. Maintenance waits for that copy."""
+    hosts = (context.node_of(leg.extent) for each in volume.segments for leg in each.legs)
+    return len(segment.legs) < volume.copies_of(segment) and any(host != node.id for host in hosts)
+
+
+def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
+    """Yields the reasons why the node cannot be switched off yet."""
+    if awaited := awaited_hosts(context):
+        yield f"waiting for {_names(awaited)} to report"
+    for volume in attached_to(context, node):
+        if volume.attachment is not None and volume.attachment.then is not None:
+            yield f"volume {volume.name} is moving to {volume.attachment.then}"
+    for volume in context.records.volumes.values():  # a pass may have deferred the moving ones
+        if not volume.shared or (on := volume.attachment) is None:
+            continue
+        if on.head == node.id and volume.move_to is not None:
+            why = hand_over_obstacle(context, volume, volume.move_to)
+            yield f"volume {volume.name} waits to move to {volume.move_to}{why and f': {why}'}"
+        elif volume.moved_from not in (None, on.head) and node.id in (volume.moved_from, on.head):
+            yield f"volume {volume.name} is moving to {on.head}"
+        elif on.then == node.id and not on.mending:
+            yield f"volume {volume.name} is moving to {on.then}"
+    if plan.empty:
+        yield from _remaining_data(context, node)
+    yield from _reconnecting_legs(context, node, plan)
+    if plan.forced:
+        return
+    yield from _missing_copies(context, node, plan)
+    cluster = context.records.the_cluster()
+    involved = (*managers_of(cluster), *cluster.new_managers, *cluster.abandoned_managers)
+    if cluster.new_managers and node.id in involved:
+        yield "waiting for the change of managers to end"
+    elif missing := _missing_managers(context, node):
+        yield (
+            f"waiting for manager {', '.join(missing)}, which is unreachable or in maintenance:"
+            f" without {node.id} the managers would have no majority"
+        )
+
+
+def _reconnecting_legs(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
+    """A leg needs the manager to change its transport. If forced, the wait has a time limit."""
+    if managers_of(context.records.the_cluster()) != (node.id,):
+        return
+    jobs = context.running_jobs(JobKind.MAINTAIN, subject=node.id) if plan.forced else []
+    if any(context.job_waited_s(job, "legs") >= context.policy.attach_timeout_s for job in jobs):
+        return
+    volumes = context.records.volumes.values()
+    if names := [volume.name for volume in volumes if is_switching(context, volume)]:
+        yield f"waiting for the legs of {_names(names)} to reconnect"
+
+
+def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
+    legs = list(legs_of(context, node))
+    stuck = {
+        volume.name
+        for disk in context.records.disks_of(node.id)
+        for volume in volumes_without_space(context, disk)
+    }
+    stuck |= {
+        volume.name
+        for volume, segment, _ in legs
+        if is_unmirrored(volume, segment)
+        and lacks_space_for_change(context, volume, to_copy(volume, segment))
+    }
+    moving = {volume.name for volume, _, _ in legs} - stuck
+    if wide := stuck & {volume.name for volume, _, _ in legs if _needs_every_host(context, volume)}:
+        stuck -= wide
+        yield (
+            f"no other host can take the legs of {_names(wide)}, since all hosts with disks are"
+            " needed; enrol disks on another host, or reduce the number of copies or legs"
+        )
+    absent = [each for each in absent_nodes(context) if each != node.id] if stuck else []
+    cause = f" while {describe_absences(context, absent)}" if absent else ""
+    for shortage, names in host_shortages(context, [e for e in legs if e[0].name in stuck]).items():
+        stuck -= names
+        yield f"{shortage} for {_names(names)}{cause}"
+    if stuck and cause:
+        yield f"no other host has space for {_names(stuck)}{cause}"
+    elif stuck:
+        yield f"no other host has space for {_names(stuck)}; enrol disks or delete volumes"
+    copied = (v for v, s, _ in legs if s.parity or is_unmirrored(v, s))
+    yield from sorted({copy_obstacle(context, volume) for volume in copied} - {""})
+    if moving:
+        yield f"moving the legs of {_names(moving)} to other hosts"
+
+
+def _needs_every_host(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume has more legs than there are hosts that are not being emptied."""
+    return volume.copies > count_domains(context, volume.copies, now=False) > 0
+
+
+def is_unmirrored(volume: Volume, segment: Segment) -> bool:
+    """Returns whether the segment cannot take an additional leg, and is not being copied."""
+    return segment.change is None and not LAYOUTS[volume.layout_of(segment)].redundant
+
+
+def to_copy(volume: Volume, segment: Segment) -> Segment:
+    """Returns the segment marked for a layout change, which copies it to new legs even if the
+    layout stays the same."""
+    return msgspec.structs.replace(segment, layout=volume.layout_of(segment))
+
+
+def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
+    released = _other_released(context, node)
+    moving = set(only_copies(context, node) if plan.empty else ())
+    exposed = [
+        (volume.name, segment)
+        for volume, segment, _ in _needed_legs(context, node)
+        if volume.name not in moving
+        and not _has_other_copy(context, node, volume, segment, released)
+    ]
+    if rebuilt := {v.name for v, s, _ in _needed_legs(context, node) if _is_rebuilding(context, s)}:
+        yield f"waiting for the rebuild of {_names(rebuilt)} to end"
+        exposed = [each for each in exposed if each[0] not in rebuilt]
+    if not exposed:
+        return
+    if released:
+        names = _names({name for name, _ in exposed})
+        yield f"a host in maintenance ({', '.join(sorted(released))}) has legs of {names}, too"
+        return
+    lacks = []
+    if mirrored := {name for name, segment in exposed if segment.parity is None}:
+        lacks.append(f"no other complete copy of {_names(mirrored)} is reachable yet")
+    if striped := {name for name, segment in exposed if segment.parity is not None}:
+        lacks.append(f"too few other legs of {_names(striped)} are in sync and reachable")
+    extents = (leg.extent for _, segment in exposed for leg in segment.all_legs())
+    cause = waiting_for_disks(context, extents)
+    yield ", and ".join(lacks) + (f": {cause}" if cause else "")
+
+
+def _has_other_copy(
+    context: PlanningContext, node: Node, volume: Volume, segment: Segment, released: set[NodeId]
+) -> bool:
+    """Returns whether other hosts have all of its data, and no released host has a leg."""
+    if not released.isdisjoint(context.node_of(leg.extent) for leg in segment.all_legs()):
+        return False
+    return _spare_legs_without(context, node, volume, segment) >= 0
+
+
+def _spare_legs_without(
+    context: PlanningContext, node: Node, volume: Volume, segment: Segment
+) -> int:
+    others = (e for e in _complete_legs(context, volume, segment) if context.node_of(e) != node.id)
+    return spare_legs(segment, sum(reachable(context, extent) for extent in others))
+
+
+def _complete_legs(
+    context: PlanningContext, volume: Volume, segment: Segment
+) -> Iterable[ExtentId]:
+    """Returns the in-sync legs. A head drops a leg with parity before the manager knows, so those
+    count only if the head uses them, or has detached the volume cleanly."""
+    if segment.parity is None or not segment.initialised:
+        return segment.in_sync()
+    if volume.attachment is None:
+        return () if volume.unclean else segment.in_sync()
+    statuses = leg_statuses(context, volume).values()
+    used = {
+        each.extent for each in statuses if each.condition is LegCondition.ACTIVE and not each.away
+    }
+    return used.intersection(segment.in_sync())
+
+
+def _is_rebuilding(context: PlanningContext, segment: Segment) -> bool:
+    """Returns whether a leg with parity is being rebuilt, or is about to be. That takes long, so
+    hosts that reboot in turn would use up the redundancy of raid6."""
+    stale = segment.in_state(LegState.BEHIND, LegState.REBUILDING, LegState.JOINING)
+    return segment.parity is not None and any(reachable(context, extent) for extent in stale)
+
+
+def _other_released(context: PlanningContext, node: Node) -> set[NodeId]:
+    others = (other for other in context.records.nodes.values() if other.id != node.id)
+    return {other.id for other in others if is_released(context, other)}
+
+
+def _missing_managers(context: PlanningContext, node: Node) -> list[NodeId]:
+    """Returns the other managers that are unavailable, if the rest are no majority without the
+    node. During a change of managers, both the old and the new set need a majority."""
+    cluster, released = context.records.the_cluster(), _other_released(context, node)
+    for managers in (cluster.managers, cluster.new_managers):
+        missing = [
+            other
+            for other in managers
+            if other != node.id and (other in released or not context.node_status[other].online)
+        ]
+        if missing and node.id in managers and 2 * (len(missing) + 1) > len(managers):
+            return missing
+    return []
+
+
+def ready_message(context: PlanningContext, node: Node, plan: Maintenance) -> str:
+    """Reports that the node can be switched off, and what stops working then."""
+    # In whole minutes, or two hours would read as one a moment after the request.
+    left = format_duration(math.ceil((plan.until_s - context.wall_s) / 60) * 60)
+    message = f"{node.id} can be switched off; for {left} its legs are not rebuilt elsewhere"
+    return ". ".join((message, *_consequences(context, node, plan)))
+
+
+def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
+    attached = [
+        f"{volume.name} ({users})" if (users := plan.stays.get(volume.id)) else volume.name
+        for volume in attached_to(context, node)
+        if volume.user_attachment()
+    ]
+    attached += [
+        f"{volume.name} (through {volume.attachment.head})"
+        for each in sorted(context.records.indexes.used_on.get(node.id, ()))
+        if (volume := context.records.volumes[each]).attachment and use_on(volume, node.id)
+        if volume.attachment.head != node.id
+    ]
+    if attached:
+        yield f"Still attached there: {', '.join(attached)}"
+    if lost := _unavailable_without(context, node):
+        yield f"While it is off, {_names(lost)} {'is' if len(lost) == 1 else 'are'} unavailable"
+    yield from _rebuild_cost(context, node)
+    cluster = context.records.the_cluster()
+    if not cluster.managers and cluster.manager == node.id:
+        cause = "It is the only manager"
+    elif _missing_managers(context, node):
+        cause = "Without it the managers have no majority"
+    else:
+        return
+    blocked = _blocked_without(context, node) - lost
+    writes = f", and writes to {_names(blocked)} block" if blocked else ""
+    yield f"{cause}: while it is off, cluster commands and failovers do not work{writes}"
+
+
+def _rebuild_cost(context: PlanningContext, node: Node) -> Iterator[str]:
+    """Describes the rebuilds after the node's return. An array with a journal has no bitmap."""
+    legs = [
+        (volume, segment, segment.parity)
+        for volume, segment, leg in legs_of(context, node)
+        if segment.parity is not None and leg in segment.legs and volume.user_attachment()
+    ]
+    if not legs:
+        return
+    written_bytes = sum(rebuild_bytes(segment) for _, segment, _ in legs)
+    read_bytes = sum(rebuild_bytes(segment) * parity.data_legs for _, segment, parity in legs)
+    cost = (
+        f"When it returns, its legs of {_names({volume.name for volume, _, _ in legs})} are rebuilt"
+        f" in full, which reads {format_size(read_bytes)} and writes {format_size(written_bytes)}"
+    )
+    bare = {v.name for v, s, _ in legs if _spare_legs_without(context, node, v, s) <= 0}
+    has = "has" if len(bare) == 1 else "have"
+    yield cost + (f"; until then {_names(bare)} {has} no redundancy" if bare else "")
+
+
+def _unavailable_without(context: PlanningContext, node: Node) -> set[str]:
+    return {
+        volume.name
+        for volume, segment, _ in _needed_legs(context, node)
+        if not _has_other_copy(context, node, volume, segment, set())
+    }
+
+
+def _blocked_without(context: PlanningContext, node: Node) -> set[str]:
+    """Returns the volumes on other heads that cannot drop their legs on the node unless a manager
+    commits a smaller in-sync set."""
+    blocked = set()
+    for volume, segment, leg in legs_of(context, node):
+        attachment, in_sync = volume.user_attachment(), segment.in_sync()
+        if attachment is None or attachment.head == node.id or leg.state not in _COMPLETE:
+            continue
+        left = sum(context.node_of(extent) != node.id for extent in in_sync)
+        if (
+            left < write_quorum(len(in_sync), segment.parity)
+            or not LAYOUTS[volume.layout_of(segment)].drops_legs
+            or is_cached(volume, segment)
+        ):
+            blocked.add(volume.name)
+    return blocked
+
+
+def _names(names: Iterable[str]) -> str:
+    ordered = sorted(names)
+    more = len(ordered) - _NAMES_MAX
+    return ", ".join(ordered[:_NAMES_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -1,0 +1,364 @@
+"""Moves legs off disks that are failing or being retired, and away from hosts that hold two copies.
+
+The segment first gets an additional leg. The old leg stays in the in-sync set until the new one is
+in it, and only then the head drops it, by the quorum rule of the larger set. So the number of legs
+in sync never falls, whatever else fails meanwhile.
+
+An array with parity cannot take an additional leg, so its whole segment is copied to new legs.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
+from vastskyd.manager.rules.legs.layout_changes import begin_moves, new_legs_fit
+from vastskyd.manager.rules.legs.redundancy import add_leg, remove_leg
+from vastskyd.manager.state.alignment import copy_obstacle
+from vastskyd.manager.state.caches import is_cached
+from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.leg_status import (
+    active_legs,
+    is_readable,
+    leg_statuses,
+    needs_migration,
+    reachable,
+    recorded_legs,
+    required_segments,
+)
+from vastskyd.manager.state.space.leg_placement import replacement_shortage
+from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacedExtent, separation
+from vastskyd.manager.state.space.sector_sizes import (
+    can_replace,
+    class_choices,
+    place_in_class,
+    place_matching_leg,
+    sector_size_note,
+)
+from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
+from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.cluster.records import (
+    AttachmentState,
+    Disk,
+    FailureDomain,
+    Leg,
+    LegState,
+    Segment,
+    Volume,
+)
+from vastskyd.model.ids import DiskId, ExtentId, VolumeId
+
+
+def migrate_legs(context: PlanningContext) -> None:
+    """Removes legs that are no longer needed, and starts the next moves."""
+    segments = [
+        (volume.id, segment.index)
+        for volume in context.volumes()
+        for segment in required_segments(volume)
+        if LAYOUTS[volume.layout_of(segment)].mirrored and not segment.in_doubt
+    ]
+    for volume_id, index in segments:
+        _remove_surplus_legs(context, context.records.volumes[volume_id], index)
+    moving = [part for part in segments if _can_start_move(context, *part)]
+    if moving:
+        budget = CopyBudget(context, _running_moves(context))
+        for volume_id, index in moving:
+            _start_move(context, context.records.volumes[volume_id], index, budget)
+    begin_moves(context, [move for v in context.volumes() for move in _parity_moves(context, v)])
+
+
+def _parity_moves(context: PlanningContext, volume: Volume) -> Iterator[tuple[VolumeId, int, bool]]:
+    """Yields the segments with parity of which a leg should move, as `begin_moves` takes them."""
+    if not volume.journals or any(segment.change for segment in volume.segments):
+        return
+    for segment in volume.segments:
+        if segment.parity is None or segment.layout or not segment.initialised:
+            continue
+        if any(_can_be_evacuated(context, leg) for leg in segment.legs):
+            if is_readable(context, segment):
+                yield volume.id, segment.index, False
+        elif (
+            volume.user_attachment() is not None
+            and shares_hardware(context, volume, segment)
+            and all_legs_active(context, volume, segment)
+        ):
+            yield volume.id, segment.index, True
+
+
+def _can_be_evacuated(context: PlanningContext, leg: Leg) -> bool:
+    """Returns whether the leg is to leave a disk that works. A lost leg is replaced instead."""
+    return needs_migration(context, leg.extent) and reachable(context, leg.extent)
+
+
+def leg_to_drop(context: PlanningContext, volume: Volume, segment: Segment) -> ExtentId | None:
+    """Returns the in-sync leg that the head may drop now, if enough others are active and their
+    disks have proved to work.
+
+    A leg on a failing disk goes first, then a marked one (moves.py), then the leg whose removal
+    leaves the others on the most hosts and drives, then the newest. Returns None for layouts in
+    which only the manager drops legs (copy_changes.py).
+    """
+    if len(segment.legs) <= volume.copies_of(segment):
+        return None
+    if not LAYOUTS[volume.layout_of(segment)].drops_legs or segment.in_doubt:
+        return None
+    if is_cached(volume, segment):
+        return None
+    in_sync = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC]
+    if len(in_sync) <= volume.copies_of(segment):
+        return None
+    at_work = active_legs(leg_statuses(context, volume).values())
+    leaving = worst_leg(context, in_sync)
+    rest = {leg.extent for leg in in_sync} - {leaving.extent}
+    proven = rest & at_work & recorded_legs(context, segment)
+    return leaving.extent if len(proven) >= volume.copies_of(segment) else None
+
+
+def worst_leg(context: PlanningContext, legs: list[Leg]) -> Leg:
+    """Returns the leg that should be removed first."""
+    leaving = [leg for leg in legs if needs_migration(context, leg.extent)]
+    leaving += [leg for leg in legs if leg.moving_to]
+    return leaving[0] if leaving else max(legs, key=lambda leg: _rank(context, legs, leg))
+
+
+def _rank(context: PlanningContext, in_sync: list[Leg], leaving: Leg) -> tuple[int, ...]:
+    """Returns how well the other legs are separated, whether this one is no local copy, and then
+    how new it is."""
+    locations = context.locations(leg.extent for leg in in_sync if leg is not leaving)
+    racks = len({location.rack for location in locations})
+    extent = context.records.extents.get(leaving.extent)
+    home = None if extent is None else context.records.volumes[extent.volume].home
+    is_remote = home is None or context.node_of(leaving.extent) != home
+    return (*separation(locations), racks, is_remote, in_sync.index(leaving))
+
+
+def legs_on(context: PlanningContext, disk: Disk) -> list[tuple[Volume, Segment, Leg]]:
+    """Returns the legs on the disk, with their volumes and segments."""
+    return list(context.records.legs_on(disk.id))
+
+
+def host_shortages(
+    context: PlanningContext, legs: Iterable[tuple[Volume, Segment, Leg]]
+) -> dict[str, set[str]]:
+    """Returns the names of the volumes whose legs could not even move to empty disks, by reason."""
+    found: dict[str, set[str]] = {}
+    for volume, segment, leg in legs:
+        kept = (each for each in segment.legs if each.extent != leg.extent)
+        if shortage := replacement_shortage(context, volume, kept):
+            found.setdefault(shortage, set()).add(volume.name)
+    return found
+
+
+def outlook(context: PlanningContext, disk: Disk) -> str:
+    """Describes what happens to the legs on a disk that is failing or being retired."""
+    legs = legs_on(context, disk)
+    if not legs:
+        return "no volume uses it any more"
+    alone = [v for v, s, _ in legs if not LAYOUTS[v.layout_of(s)].redundant]
+    copied = [(v, s, leg) for v, s, leg in legs if LAYOUTS[v.layout_of(s)].redundant]
+    stuck = volumes_without_space(context, disk)
+    idle = [v for v, _, _ in copied if v not in stuck and not is_attached(v)]
+    shortages = host_shortages(context, (each for each in legs if each[0] in stuck))
+    messages = [
+        f"{shortage} for the legs of {', '.join(sorted(names))}, which continue to use it"
+        for shortage, names in shortages.items()
+    ]
+    if full := [v for v in stuck if not any(v.name in names for names in shortages.values())]:
+        sectors = "".join(sorted({sector_size_note(context, volume) for volume in full}))
+        messages.append(
+            f"no other disk has space for the legs of {_names(full)}{sectors}, which continue to "
+            "use it"
+        )
+    messages += sorted({copy_obstacle(context, v) for v, s, _ in legs if s.parity} - {""})
+    if idle:
+        messages.append(
+            f"the legs of {_names(idle)} are moved off it as soon as a head is available"
+        )
+    if alone:
+        another = f"`vastskyctl volume set {alone[0].name} --copies 2`"
+        messages.append(f"the only copy of {_names(alone)} is on it: add another with {another}")
+    return (
+        "; ".join(messages) or f"the legs of {_names(v for v, _, _ in legs)} are being moved off it"
+    )
+
+
+def volumes_without_space(context: PlanningContext, disk: Disk) -> list[Volume]:
+    """Returns the volumes with legs on the disk that fit on no other disk."""
+    spaces = context.free_spaces()
+    return [
+        volume
+        for volume, segment, leg in legs_on(context, disk)
+        if _lacks_space(context, volume, segment, leg, spaces)
+    ]
+
+
+def _lacks_space(
+    context: PlanningContext,
+    volume: Volume,
+    segment: Segment,
+    leg: Leg,
+    spaces: Sequence[FreeSpace],
+) -> bool:
+    if segment.parity is not None and not reachable(context, leg.extent):
+        return not can_replace(context, volume, segment, leg.extent, spaces)
+    if segment.parity is not None:  # a change in progress frees its space again
+        is_copying = any(each.change for each in volume.segments)
+        return not is_copying and not new_legs_fit(context, volume, segment)
+    return (
+        LAYOUTS[volume.layout_of(segment)].redundant
+        and len(segment.legs) <= volume.copies_of(segment)
+        and place_elsewhere(context, volume, segment, leg.extent, spaces) is None
+    )
+
+
+def _names(volumes: Iterable[Volume]) -> str:
+    return ", ".join(sorted({volume.name for volume in volumes}))
+
+
+# --- removing surplus legs ---------------------------------------------------------------
+
+
+def _remove_surplus_legs(context: PlanningContext, volume: Volume, index: int) -> None:
+    """Removes legs outside the in-sync set when enough others are in it on healthy disks, unless
+    the leg is being rebuilt to separate the copies or to replace a marked one.
+    """
+    segment = volume.segment(index)
+    if len(segment.legs) <= volume.copies_of(segment):
+        return
+    sound = [extent for extent in segment.in_sync() if not needs_migration(context, extent)]
+    if len(sound) < volume.copies_of(segment):
+        return
+    staying = [leg for leg in segment.legs if leg.extent in sound and not leg.moving_to]
+    for leg in segment.legs:
+        if leg.state in (LegState.IN_SYNC, LegState.JOINING):
+            continue
+        if len(staying) < volume.copies_of(segment) and not needs_migration(context, leg.extent):
+            continue
+        if leg.state is LegState.FAILED or not _improves_separation(context, segment, leg):
+            remove_leg(context, volume, segment.index, leg.extent)
+
+
+def _improves_separation(context: PlanningContext, segment: Segment, leg: Leg) -> bool:
+    """Returns whether the leg is being rebuilt to spread the copies over more hosts or drives."""
+    to = context.locations([leg.extent])
+    return (
+        bool(to)
+        and not needs_migration(context, leg.extent)
+        and _is_farther_apart(context.locations(segment.in_sync()), to[0])
+    )
+
+
+def _is_farther_apart(there: list[Location], more: Location) -> bool:
+    """Returns whether the legs are on more hosts or drives if `more` replaces one of them."""
+    rests = ([*there[:index], *there[index + 1 :], more] for index in range(len(there)))
+    return max((separation(rest) for rest in rests), default=(0, 0)) > separation(there)
+
+
+# --- starting moves ----------------------------------------------------------------------
+
+
+def _can_start_move(context: PlanningContext, volume_id: VolumeId, index: int) -> bool:
+    """Returns whether a leg of the segment should move and no other change is in progress."""
+    volume = context.records.volumes[volume_id]
+    segment = volume.segment(index)
+    if (
+        not is_attached(volume)
+        or not segment.initialised
+        or len(segment.legs) > volume.copies_of(segment)
+    ):
+        return False
+    if any(needs_migration(context, extent) for extent in segment.in_sync()):
+        return all(_is_idle(context, leg) for leg in segment.legs)
+    if volume.user_attachment() is None:  # it is attached for a repair only
+        return False
+    if segment.change is not None or (segment.layout and not is_journal(segment.index)):
+        return False  # the layout change moves all legs
+    return shares_hardware(context, volume, segment) and all_legs_active(context, volume, segment)
+
+
+def shares_hardware(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
+    """Returns whether legs of the segment share a host or a drive."""
+    if not LAYOUTS[volume.layout_of(segment)].redundant:
+        return False
+    there = context.locations(leg.extent for leg in segment.legs)
+    return min(separation(there)) < len(there)
+
+
+def all_legs_active(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
+    """Returns whether all legs are in sync and in use. A move that is not urgent waits for that."""
+    at_work = active_legs(leg_statuses(context, volume).values())
+    in_sync = segment.in_sync()
+    return len(in_sync) >= volume.copies_of(segment) and all(
+        extent in at_work and reachable(context, extent) for extent in in_sync
+    )
+
+
+def _start_move(context: PlanningContext, volume: Volume, index: int, budget: CopyBudget) -> None:
+    """Adds a leg that will replace the first one on a failing disk, or one that shares a host."""
+    segment = volume.segment(index)
+    failing = [extent for extent in segment.in_sync() if needs_migration(context, extent)]
+    leaving = failing[0] if failing else segment.in_sync()[-1]
+    disk = context.records.disk_of(leaving)
+    busy = disks_of(context, [leaving] if failing else segment.in_sync())
+    if disk is None or not budget.allows(busy):
+        return
+    spaces = context.free_spaces()
+    if failing:
+        placed = place_elsewhere(context, volume, segment, leaving, spaces)
+    else:
+        placed = place_farther_apart(context, volume, segment, spaces)
+    if placed is None:
+        return
+    budget.take(busy)
+    to = context.records.disks[placed.disk]
+    if failing:
+        text = f"its leg on {disk_name(disk)} moves to {disk_name(to)}"
+    else:
+        text = f"a leg moves to {disk_name(to)}, so that its legs are further apart"
+    add_leg(context, volume, segment, placed, event="leg-moving", text=text)
+
+
+def _is_idle(context: PlanningContext, leg: Leg) -> bool:
+    """Returns whether the leg is neither being rebuilt nor ready to be rebuilt."""
+    done = leg.state in (LegState.IN_SYNC, LegState.FAILED)
+    return done or not reachable(context, leg.extent)
+
+
+def _running_moves(context: PlanningContext) -> Iterator[set[DiskId]]:
+    """Yields the source disks of each segment that has an additional leg."""
+    for volume in context.volumes():
+        for segment in required_segments(volume):
+            if len(segment.legs) > volume.copies_of(segment):
+                yield disks_of(context, segment.in_sync())
+
+
+def place_elsewhere(
+    context: PlanningContext,
+    volume: Volume,
+    segment: Segment,
+    failing: ExtentId,
+    spaces: Sequence[FreeSpace],
+) -> PlacedExtent | None:
+    """Returns space for a leg that replaces the `failing` one: on a host without a leg of the
+    segment if possible, else wherever the failure domain allows, and lastly in another class."""
+    there = context.locations(leg.extent for leg in segment.legs)
+    length_bytes = leg_length(volume, segment)
+    found = (
+        place_matching_leg(context, each, length_bytes, spaces, there, FailureDomain.HOST)
+        or place_in_class(context, each, segment, failing, spaces)
+        for each in class_choices(volume)
+    )
+    return next(filter(None, found), None)
+
+
+def place_farther_apart(
+    context: PlanningContext, volume: Volume, segment: Segment, spaces: Sequence[FreeSpace]
+) -> PlacedExtent | None:
+    """Returns space that puts the segment's legs on more hosts or drives, or None."""
+    there = context.locations(leg.extent for leg in segment.legs)
+    better = [space for space in spaces if _is_farther_apart(there, space.location)]
+    length_bytes = leg_length(volume, segment)
+    return place_matching_leg(context, volume, length_bytes, better, there, FailureDomain.DISK)
+
+
+def is_attached(volume: Volume) -> bool:
+    attachment = volume.attachment
+    return attachment is not None and attachment.state is AttachmentState.ATTACHED

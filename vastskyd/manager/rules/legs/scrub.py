@@ -1,0 +1,408 @@
+"""Scrubs volumes: compares their copies segment by segment.
+
+The manager requests the next segment with a sequence number. The volume's head compares it and
+reports the result under that number.
+"""
+
+from collections.abc import Collection
+
+import msgspec
+
+from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
+from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
+from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.leg_status import active_legs
+from vastskyd.manager.state.node_status import host_error
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.records import (
+    Attachment,
+    AttachmentState,
+    Segment,
+    Severity,
+    Volume,
+)
+from vastskyd.model.cluster.scrubs import Scrub, ScrubResult
+from vastskyd.model.errors import (
+    CancelledError,
+    ConflictError,
+    UnreachableError,
+    VastskyError,
+    from_code,
+)
+from vastskyd.model.ids import DiskId, ExtentId, VolumeId
+from vastskyd.model.state.reported_state import ScrubState, ScrubStatus, SegmentStatus
+from vastskyd.model.units import format_size
+
+# A segment that cannot be scrubbed for this long is skipped.
+WAIT_MAX_S = 3600.0
+TRIES_MAX = 3
+# The shortest time between a scrub that failed or skipped a segment, and the next.
+AGAIN_S = 86_400.0
+
+_DISKS_BUSY = "its disks are busy with rebuilds or other scrubs"
+_ADVICE = (
+    "verify the data there with a file system check or application checksums, rewrite what is "
+    "wrong, and scrub again"
+)
+
+
+# --- starting scrubs ---------------------------------------------------------------------
+
+
+def begin_scrub(
+    context: PlanningContext,
+    volume: Volume,
+    attachment: Attachment,
+    *,
+    rewrite_parity: bool = False,
+) -> Job:
+    """Only a user may ask for `rewrite_parity`: it makes wrong data look right."""
+    job = context.start_job(JobKind.SCRUB, volume.id, volume.name, total_bytes=_length(volume))
+    scrub = Scrub(job=job.id, epoch=attachment.epoch, rewrite_parity=rewrite_parity)
+    _order_scrub(context, volume, scrub)
+    return job
+
+
+def _order_scrub(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
+    """Requests a scrub of the next segment, with a new sequence number."""
+    order = volume.scrub_order + 1
+    context.records.put(msgspec.structs.replace(volume, scrub=scrub, scrub_order=order))
+
+
+def start_due_scrubs(context: PlanningContext) -> None:
+    """Scrubs attached volumes whose last scrub is too old and whose legs are all in sync."""
+    for volume in context.volumes():
+        if volume.attachment is not None and is_scrub_due(context, volume):
+            begin_scrub(context, volume, volume.attachment)
+
+
+def is_scrub_due(context: PlanningContext, volume: Volume) -> bool:
+    attachment = volume.attachment
+    return (
+        attachment is not None
+        and attachment.state is AttachmentState.ATTACHED
+        and not attachment.mending
+        and volume.scrub is None
+        and LAYOUTS[volume.layout].comparable
+        and _is_due(context, volume)
+        and all(_is_whole(segment) for segment in volume.segments)
+    )
+
+
+def _is_due(context: PlanningContext, volume: Volume) -> bool:
+    interval_s = context.policy.scrub_interval_s
+    if not interval_s:
+        return False
+    last = volume.scrubbed
+    last_s = volume.created_s if last is None else last.ended_s
+    if last is not None and last.skipped:
+        interval_s = min(interval_s, AGAIN_S)
+    again_s = volume.scrub_failed_s + min(interval_s, AGAIN_S)
+    return context.wall_s >= last_s + interval_s and context.wall_s >= again_s
+
+
+def _is_whole(segment: Segment) -> bool:
+    return len(segment.legs) > 1 and len(segment.in_sync()) == len(segment.legs)
+
+
+def _length(volume: Volume) -> int:
+    return sum(segment.length_bytes for segment in volume.segments)
+
+
+# --- admitting scrubs --------------------------------------------------------------------
+
+
+def scrub_wait_left_s(context: PlanningContext, scrub: Scrub | None) -> float:
+    """Returns how long the scrub still waits for its segment; infinity if it does not wait."""
+    if scrub is None or not scrub.waits_since_s:
+        return float("inf")
+    return scrub.waits_since_s + WAIT_MAX_S - context.wall_s
+
+
+def admitted_scrubs(
+    context: PlanningContext, rebuilds: dict[ExtentId, set[DiskId]]
+) -> frozenset[VolumeId]:
+    """Returns the volumes whose next segment may be scrubbed now. A scrub counts as a rebuild of
+    its disks, and rebuilds have priority. Running scrubs continue as long as no rebuild needs their
+    disks."""
+    waiting = [
+        (_scrub_status(context, volume) is None, volume.id, _disks(context, volume))
+        for volume in context.volumes()
+        if volume.scrub is not None and not _obstacle(context, volume, volume.scrub)
+    ]
+    budget = CopyBudget(context, rebuilds.values())
+    return frozenset(volume_id for _, volume_id, disks in sorted(waiting) if budget.take(disks))
+
+
+def _disks(context: PlanningContext, volume: Volume) -> set[DiskId]:
+    if volume.scrub is None:
+        return set()
+    segment = volume.segments[volume.scrub.segment]
+    return disks_of(context, (leg.extent for leg in segment.legs))
+
+
+def _obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
+    """Returns why the next segment cannot be scrubbed now; empty if it can."""
+    attachment = volume.attachment
+    if attachment is None or attachment.state is not AttachmentState.ATTACHED:
+        return "the volume is not attached"
+    if not context.node_status[attachment.head].online:
+        return f"its head {attachment.head} is unreachable"
+    segment = volume.segments[scrub.segment]
+    if len(segment.legs) > volume.copies_of(segment):
+        return f"a leg of segment {segment.index} is being moved"
+    if segment.change is not None:
+        return f"the layout of segment {segment.index} is being changed"
+    reported = _segment_status(context, volume, scrub)
+    good = set(segment.in_sync())
+    if reported is not None:  # without a report yet, a running scrub continues
+        good &= active_legs(reported.legs)
+    if len(good) == len(segment.legs):
+        return ""
+    of = f"{len(good)} of {len(segment.legs)}"
+    return f"segment {segment.index} has {of} legs in sync and active"
+
+
+def _segment_status(context: PlanningContext, volume: Volume, scrub: Scrub) -> SegmentStatus | None:
+    """Returns the head's report of the segment that is being scrubbed, or None."""
+    if volume.attachment is None:
+        return None
+    status = context.node_status[volume.attachment.head].volumes.get(volume.id)
+    if status is None or status.epoch != scrub.epoch:
+        return None
+    return next((reported for reported in status.segments if reported.index == scrub.segment), None)
+
+
+def _scrub_status(context: PlanningContext, volume: Volume) -> ScrubStatus | None:
+    """Returns the head's report for the current scrub request, or None."""
+    reported = None if volume.scrub is None else _segment_status(context, volume, volume.scrub)
+    status = None if reported is None else reported.scrub
+    return status if status is not None and status.order == volume.scrub_order else None
+
+
+# --- following scrubs --------------------------------------------------------------------
+
+
+def follow_scrubs(context: PlanningContext) -> None:
+    under_way = [volume for volume in context.volumes() if volume.scrub is not None]
+    if not under_way:
+        return
+    admitted = admitted_scrubs(context, admitted_rebuilds(context))
+    for volume in under_way:
+        if volume.scrub is not None:
+            _follow(context, volume, volume.scrub, admitted)
+
+
+def _follow(
+    context: PlanningContext, volume: Volume, scrub: Scrub, admitted: Collection[VolumeId]
+) -> None:
+    attachment = volume.attachment
+    if attachment is None or attachment.epoch != scrub.epoch:
+        how = "detached" if attachment is None else f"moved to {attachment.head}"
+        why = f"volume {volume.name} was {how} meanwhile"
+        _abort(context, volume, scrub, ConflictError(why))
+        return
+    if volume.copies < 2 or not LAYOUTS[volume.layout].comparable:
+        why = f"the copies of volume {volume.name} cannot be compared any more"
+        _abort(context, volume, scrub, ConflictError(why))
+        return
+    status = _scrub_status(context, volume)
+    if status is not None and (status.repaired_bytes or status.undecided_bytes):
+        volume = context.put_with_changed_data(volume)
+    if status is not None and status.state is ScrubState.DONE:
+        _record(context, volume, scrub, status)
+    elif status is not None and status.state is ScrubState.FAILED:
+        _try_again(context, volume, scrub, host_error(attachment.head, status, status.message))
+    else:
+        _wait(context, volume, scrub, waits=volume.id not in admitted)
+
+
+def _record(context: PlanningContext, volume: Volume, scrub: Scrub, status: ScrubStatus) -> None:
+    segment = volume.segments[scrub.segment]
+    report = _report_copies if segment.parity is None else _report_parity
+    report(context, volume, segment, status)
+    known = msgspec.structs.replace(segment, undecided_bytes=status.undecided_bytes)
+    volume = context.put_segment(volume, known)
+    found = msgspec.structs.replace(
+        scrub,
+        checked_bytes=scrub.checked_bytes + segment.length_bytes,
+        repaired_bytes=scrub.repaired_bytes + status.repaired_bytes,
+        undecided_bytes=scrub.undecided_bytes + status.undecided_bytes,
+    )
+    _next_segment(context, volume, msgspec.structs.replace(found, waits_since_s=0.0))
+
+
+def _report_parity(
+    context: PlanningContext, volume: Volume, segment: Segment, status: ScrubStatus
+) -> None:
+    """md counts the mismatched rows, but does not tell which leg is wrong."""
+    where = f"volume {volume.name}, segment {segment.index}"
+    if status.repaired_bytes:
+        message = f"{where}: {_rewritten(status.repaired_bytes)}"
+        context.event(Severity.WARNING, "scrub-repaired", volume.id, message)
+    if status.undecided_bytes:
+        message = f"{where}: {_mismatched(volume, status.undecided_bytes)}"
+        context.event(Severity.ERROR, "scrub-undecided", volume.id, message)
+
+
+def _report_copies(
+    context: PlanningContext, volume: Volume, segment: Segment, status: ScrubStatus
+) -> None:
+    where = f"volume {volume.name}, segment {segment.index}"
+    if status.repaired_bytes:
+        disks = [context.records.disk_of(extent) for extent in status.wrong]
+        on = ", ".join(disk_name(disk) for disk in disks if disk is not None)
+        message = f"{where}: {_repaired(status.repaired_bytes)}; the wrong data was on {on}"
+        context.event(Severity.WARNING, "scrub-repaired", volume.id, message)
+    if status.undecided_bytes:
+        before = sum(s.length_bytes for s in volume.segments if s.index < segment.index)
+        message = (
+            f"{where}: {_undecided(status.undecided_bytes)}, the first at byte"
+            f" {before + status.first_undecided_bytes} of the volume: {_ADVICE}"
+        )
+        context.event(Severity.ERROR, "scrub-undecided", volume.id, message)
+
+
+def _try_again(context: PlanningContext, volume: Volume, scrub: Scrub, error: VastskyError) -> None:
+    if scrub.tries + 1 >= TRIES_MAX:
+        _skip(context, volume, scrub, error)
+        return
+    again = msgspec.structs.replace(scrub, tries=scrub.tries + 1)
+    _order_scrub(context, volume, again)
+
+
+def _wait(context: PlanningContext, volume: Volume, scrub: Scrub, *, waits: bool) -> None:
+    if waits != bool(scrub.waits_since_s):
+        since_s = context.wall_s if waits else 0.0
+        changed = msgspec.structs.replace(scrub, waits_since_s=since_s)
+        context.records.put(msgspec.structs.replace(volume, scrub=changed))
+    elif waits and context.wall_s - scrub.waits_since_s >= WAIT_MAX_S:
+        if volume.attachment is None or context.node_status[volume.attachment.head].online:
+            why = _obstacle(context, volume, scrub) or _DISKS_BUSY
+            _skip(context, volume, scrub, ConflictError(why))
+        else:
+            why = f"its head {volume.attachment.head} is unreachable"
+            _abort(context, volume, scrub, UnreachableError(why))
+
+
+def _skip(context: PlanningContext, volume: Volume, scrub: Scrub, error: VastskyError) -> None:
+    """Skips the segment. `waits_since_s` is kept, so that the same obstacle does not delay each
+    further segment for the full time."""
+    without = msgspec.structs.replace(
+        scrub,
+        skipped=(*scrub.skipped, scrub.segment),
+        skipped_why=error.message,
+        skipped_code=error.code,
+        skipped_hint=error.hint,
+    )
+    _next_segment(context, volume, without)
+
+
+def _next_segment(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
+    if scrub.segment + 1 >= len(volume.segments):
+        _finish(context, volume, scrub)
+        return
+    following = msgspec.structs.replace(scrub, segment=scrub.segment + 1, tries=0)
+    _order_scrub(context, volume, following)
+
+
+def _finish(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
+    text = _conclusion(volume, scrub)
+    if scrub.repaired_bytes and volume.backups:
+        check = f"vastskyctl backup verify {volume.name} --compare"
+        text += f"; existing backups may have the wrong data: run `{check}`"
+    result = ScrubResult(
+        ended_s=context.wall_s,
+        checked_bytes=scrub.checked_bytes,
+        repaired_bytes=scrub.repaired_bytes,
+        undecided_bytes=scrub.undecided_bytes,
+        skipped=scrub.skipped,
+        message=text,
+    )
+    if scrub.checked_bytes:
+        context.records.put(msgspec.structs.replace(volume, scrub=None, scrubbed=result))
+        for job in context.running_jobs(JobKind.SCRUB, subject=volume.id):
+            context.end_job(job, text)
+        message = f"volume {volume.name} is scrubbed: {text}"
+        context.event(Severity.INFO, "volume-scrubbed", volume.id, message)
+    else:
+        error = from_code(scrub.skipped_code, text, scrub.skipped_hint)
+        _abort(context, volume, scrub, error)
+
+
+def cancel_scrub(context: PlanningContext, volume: Volume, scrub: Scrub, why: str) -> None:
+    """Cancels the scrub. The head stops when the request disappears from its desired state."""
+    _abort(context, volume, scrub, CancelledError(why))
+
+
+def _abort(context: PlanningContext, volume: Volume, scrub: Scrub, error: VastskyError) -> None:
+    volume = context.put_with_changed_data(volume)  # its last repairs may not have been reported
+    context.records.put(msgspec.structs.replace(volume, scrub=None, scrub_failed_s=context.wall_s))
+    done = f"; {format_size(scrub.checked_bytes)} were compared" if scrub.checked_bytes else ""
+    for job in context.running_jobs(JobKind.SCRUB, subject=volume.id):
+        context.fail_job(job, from_code(error.code, f"{error.message}{done}", error.hint))
+
+
+# --- messages ----------------------------------------------------------------------------
+
+
+def _conclusion(volume: Volume, scrub: Scrub) -> str:
+    has_parity = any(segment.parity for segment in volume.segments)
+    parts = []
+    if scrub.repaired_bytes:
+        parts.append((_rewritten if has_parity else _repaired)(scrub.repaired_bytes))
+    if scrub.undecided_bytes and has_parity:
+        parts.append(_mismatched(volume, scrub.undecided_bytes))
+    elif scrub.undecided_bytes:
+        parts.append(f"{_undecided(scrub.undecided_bytes)}: {_ADVICE}")
+    if not parts and scrub.checked_bytes:
+        parts.append(f"no difference in {format_size(scrub.checked_bytes)}")
+    if scrub.skipped:
+        which = ", ".join(map(str, scrub.skipped))
+        parts.append(f"skipped segments: {which}, the last because {scrub.skipped_why}")
+    return "; ".join(parts)
+
+
+def _repaired(size_bytes: int) -> str:
+    return f"{format_size(size_bytes)} differed and were repaired from the majority"
+
+
+def _undecided(size_bytes: int) -> str:
+    return f"{format_size(size_bytes)} differ with no majority to repair from"
+
+
+def _rewritten(size_bytes: int) -> str:
+    return f"the parity of {format_size(size_bytes)} did not match and was recomputed from the data"
+
+
+def _mismatched(volume: Volume, size_bytes: int) -> str:
+    return (
+        f"the parity of {format_size(size_bytes)} does not match the data: verify the data with a"
+        " file system check or application checksums, restore what is wrong, and then run"
+        f" `vastskyctl volume scrub {volume.name} --rewrite-parity`"
+    )
+
+
+def undecided(volume: Volume) -> str:
+    """Describes differences that scrubs found and could not repair; empty if there are none."""
+    size_bytes = sum(segment.undecided_bytes for segment in volume.segments)
+    if any(segment.parity and segment.undecided_bytes for segment in volume.segments):
+        return _mismatched(volume, size_bytes)
+    return f"of its copies, {_undecided(size_bytes)}: {_ADVICE}" if size_bytes else ""
+
+
+def scrub_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
+    """Returns the bytes that the scrub has compared, and what it is doing or waiting for."""
+    volume = context.records.volumes.get(VolumeId(job.subject))
+    if volume is None or volume.scrub is None:
+        return 0, ""
+    status = _scrub_status(context, volume)
+    skipped = sum(volume.segments[index].length_bytes for index in volume.scrub.skipped)
+    done_bytes = volume.scrub.checked_bytes + skipped + (0 if status is None else status.done_bytes)
+    why = _obstacle(context, volume, volume.scrub)
+    if not why and volume.scrub.waits_since_s:
+        why = _DISKS_BUSY
+    if why:
+        return done_bytes, f"waits: {why}"
+    return done_bytes, "" if status is None else status.message

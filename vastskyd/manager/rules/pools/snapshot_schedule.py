@@ -1,0 +1,91 @@
+"""Creates the snapshots that are due by a volume's schedule, and deletes the oldest ones."""
+
+import msgspec
+
+from vastskyd.manager.rules.pools.thin_pools import with_pool, with_snapshot, without_device
+from vastskyd.manager.state.clones import source_of
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.pools import time_name
+from vastskyd.manager.state.space.pool_growth import snapshot_error
+from vastskyd.manager.state.support import check_cluster
+from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, Snapshot, SnapshotSchedule
+from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
+from vastskyd.model.errors import ConflictError, NoSpaceError
+from vastskyd.model.state.capabilities import Capability
+
+
+def make_due_snapshots(context: PlanningContext) -> None:
+    for volume in context.volumes():
+        if volume.schedule is None:
+            continue
+        failure = ""
+        if is_snapshot_due(context, volume):
+            try:
+                context.records.put(_with_due_snapshot(context, volume, volume.schedule))
+            except (NoSpaceError, ConflictError) as error:
+                failure = "; ".join(filter(None, (error.message, error.hint)))
+        _record_failure(context, context.records.volumes[volume.id], volume.schedule, failure)
+
+
+def is_snapshot_due(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether a scheduled snapshot is due.
+
+    Detached volumes do not change, so they get none, and a single one when they are attached again.
+    """
+    schedule, attachment = volume.schedule, volume.user_attachment()
+    if schedule is None or attachment is None or attachment.state is not AttachmentState.ATTACHED:
+        return False
+    if volume.pool is not None and volume.pool.steps:
+        return False
+    last_s = max((each.made_s for each in _automatic(volume.pool)), default=0.0)
+    # A clock that was ahead must not suspend the schedule.
+    return context.wall_s >= last_s + schedule.every_s or context.wall_s < last_s
+
+
+def _automatic(pool: Pool | None) -> list[Snapshot]:
+    snapshots = () if pool is None else pool.snapshots
+    return sorted((each for each in snapshots if each.automatic), key=lambda each: each.device)
+
+
+def _with_due_snapshot(
+    context: PlanningContext, volume: Volume, schedule: SnapshotSchedule
+) -> Volume:
+    """Returns the volume with the next snapshot, or raises an error with the reason."""
+    if (source := source_of(context, volume)) is not None:
+        raise ConflictError(f"it is still being copied from volume {source.name}")
+    pool = volume.pool
+    if pool is None:
+        check_cluster(context, Capability.POOLS, "a snapshot")
+        if volume.growing:
+            raise ConflictError("its first snapshot has to wait until it has grown")
+        volume, pool = with_pool(context, volume)
+    pool = _without_oldest(pool, schedule.keep - 1)
+    if len(pool.snapshots) >= SNAPSHOTS_MAX:
+        raise ConflictError(f"it has {len(pool.snapshots)}, the maximum", hint="delete some")
+    # Deleting the oldest snapshot may free enough space.
+    if not pool.steps and (error := snapshot_error(context, volume)):
+        raise error
+    name = time_name(volume, context.wall_s)
+    return with_snapshot(volume, pool, name, context.wall_s, automatic=True)
+
+
+def _without_oldest(pool: Pool, keep: int) -> Pool:
+    """Returns the pool with at most `keep` automatic snapshots, apart from attached ones."""
+    automatic = _automatic(pool)
+    for snapshot in automatic[: max(0, len(automatic) - keep)]:
+        if not snapshot.attached:
+            pool = without_device(pool, snapshot.device)
+    return pool
+
+
+def _record_failure(
+    context: PlanningContext, volume: Volume, schedule: SnapshotSchedule, failure: str
+) -> None:
+    """Stores the reason for `status`, and writes an event when the schedule begins to fail."""
+    if failure == schedule.failure:
+        return
+    changed = msgspec.structs.replace(schedule, failure=failure)
+    context.records.put(msgspec.structs.replace(volume, schedule=changed))
+    if not schedule.failure:
+        message = f"volume {volume.name} gets no snapshots by its schedule: {failure}"
+        context.event(Severity.WARNING, "snapshot-failed", volume.id, message)

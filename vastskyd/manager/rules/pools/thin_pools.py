@@ -1,0 +1,265 @@
+"""Tracks the thin pools of volumes, completes their snapshots and extends them in time.
+
+A pool's steps are numbered, and the pool stores the number of the last one that was done. So a head
+may repeat a step, and another head continues where the last one stopped.
+"""
+
+import msgspec
+
+from vastskyd.manager.state.absences import absent_nodes, describe_absences
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.pools import (
+    empty_pool,
+    find_snapshot,
+    has_metadata,
+    missing_space,
+    pool_report,
+    previous_versions,
+)
+from vastskyd.manager.state.space.new_segments import new_segments
+from vastskyd.manager.state.space.placement import describe_legs
+from vastskyd.manager.state.space.pool_growth import (
+    Extension,
+    affordable_space,
+    find_extension,
+    first_extension,
+    restarting_hosts,
+    snapshot_error,
+)
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.pools import Pool, PoolStep, Snapshot, StepKind
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.device_names import volume_device
+from vastskyd.model.errors import BusyError, ConflictError, NoSpaceError
+from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.state.reported_state import PoolReport
+from vastskyd.model.units import format_size
+
+
+def new_pool(context: PlanningContext, size_bytes: int, standby: tuple[NodeId, ...]) -> Pool:
+    """Returns the pool of a new thin volume, which starts as an empty thin device."""
+    pool = msgspec.structs.replace(empty_pool(context, size_bytes, standby), device=1, mapped=True)
+    return with_step(pool, StepKind.CREATE, -1)
+
+
+def with_step(pool: Pool, kind: StepKind, device: int) -> Pool:
+    """Returns the pool with one more step."""
+    step = PoolStep(number=pool.last + 1, kind=kind, device=device)
+    return msgspec.structs.replace(pool, last=step.number, steps=(*pool.steps, step))
+
+
+def without_device(pool: Pool, device: int) -> Pool:
+    """Returns the pool with a step that deletes the thin device, and without its snapshot.
+
+    A pending step that only creates the device is cancelled, because it may be blocking later ones.
+    A head may be running it already, so the device is deleted all the same.
+    """
+    creating = [step for step in pool.steps if step.kind is StepKind.SNAPSHOT]
+    is_origin = any(step.device == device for step in creating)
+    cancelled = PoolStep(number=device, kind=StepKind.DELETE, device=device)
+    steps = tuple(
+        cancelled if step.number == device and step in creating and not is_origin else step
+        for step in pool.steps
+    )
+    left = tuple(each for each in pool.snapshots if each.device != device)
+    pool = msgspec.structs.replace(pool, steps=steps, snapshots=left)
+    return with_step(_not_pending(pool, device), StepKind.DELETE, device)
+
+
+def _not_pending(pool: Pool, device: int) -> Pool:
+    pending = tuple(each for each in pool.pending if each != device)
+    return msgspec.structs.replace(pool, pending=pending)
+
+
+def with_snapshot(
+    volume: Volume,
+    pool: Pool,
+    name: str,
+    wall_s: float,
+    *,
+    automatic: bool = False,
+    content: str = "",
+) -> Volume:
+    """Returns the volume with a pending snapshot."""
+    pool = with_step(pool, StepKind.SNAPSHOT, pool.device)
+    snapshot = Snapshot(
+        device=pool.last,
+        name=name,
+        size_bytes=volume.size_bytes,
+        made_s=wall_s,
+        automatic=automatic,
+        content=content,
+    )
+    pool = msgspec.structs.replace(
+        pool, snapshots=(*pool.snapshots, snapshot), pending=(*pool.pending, snapshot.device)
+    )
+    return msgspec.structs.replace(volume, pool=pool)
+
+
+def with_changed_snapshot(volume: Volume, pool: Pool, changed: Snapshot) -> Volume:
+    snapshots = tuple(changed if each.device == changed.device else each for each in pool.snapshots)
+    return msgspec.structs.replace(volume, pool=msgspec.structs.replace(pool, snapshots=snapshots))
+
+
+def with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
+    """Returns the volume with a new pool, whose segments are being prepared. Raises NoSpaceError if
+    they do not fit."""
+    legs = (leg for segment in volume.stored_segments() for leg in segment.all_legs())
+    hosts = {context.node_of(leg.extent) for leg in legs} | set(volume.standby)
+    hosts.add(volume.attachment.head if volume.attachment else None)
+    pool = empty_pool(context, volume.usable_bytes, hosts)
+    volume = msgspec.structs.replace(volume, pool=pool)
+    return with_extension(context, volume, first_extension(context, volume)), pool
+
+
+def follow_pools(context: PlanningContext) -> None:
+    for volume in context.volumes():
+        if volume.pool is None:
+            continue
+        report = pool_report(context, volume)
+        if report is not None:
+            _record_steps(context, volume, volume.pool, report)
+            _extend(context, context.records.volumes[volume.id], report)
+        for snapshot in volume.pool.snapshots:
+            if snapshot.device in volume.pool.pending:
+                _follow_snapshot(context, context.records.volumes[volume.id], snapshot, report)
+
+
+def _record_steps(context: PlanningContext, volume: Volume, pool: Pool, report: PoolReport) -> None:
+    """Forgets the steps that are done. The pool counts as mapped as soon as its head has created
+    it: from then on nobody may write the initial metadata again."""
+    steps = tuple(step for step in pool.steps if step.number > report.step)
+    followed = msgspec.structs.replace(pool, steps=steps, mapped=True)
+    if followed != pool:
+        context.records.put(msgspec.structs.replace(volume, pool=followed))
+
+
+# --- space --------------------------------------------------------------------------------
+
+
+def _extend(context: PlanningContext, volume: Volume, report: PoolReport) -> None:
+    """Places further segments for a pool that is low on space."""
+    missing = None if volume.growing else missing_space(volume, report)
+    if missing is None or context.has_started_enough(volume.id):
+        return
+    context.started.add(f"pool of {volume.id}")
+    missing = affordable_space(context, volume, report, missing)
+    extension = None if missing is None else find_extension(context, volume, report, missing)
+    if extension is None:
+        return
+    space = extension.space
+    message = (
+        f"the pool of volume {volume.name} grows by {format_size(space.data_bytes)} of data space"
+        f" and {format_size(space.metadata_bytes)} of metadata space"
+    )
+    if not extension.is_complete(volume):
+        if restarting_hosts(context, volume):
+            return
+        absent = absent_nodes(context)
+        legs = f"{extension.copies} of {volume.copies} copies"
+        if LAYOUTS[volume.layout].parity_legs:
+            legs = describe_legs(extension.copies, LAYOUTS[extension.layout].parity_legs)
+        message += f", with {legs}"
+        message += f" while {describe_absences(context, absent)}" if absent else ""
+    context.records.put(with_extension(context, volume, extension))
+    context.event(Severity.INFO, "pool-grown", volume.id, message)
+
+
+def with_extension(context: PlanningContext, volume: Volume, extension: Extension) -> Volume:
+    metadata_bytes = extension.space.metadata_bytes
+    volume, growing = new_segments(context, volume, extension.placed, metadata_bytes)
+    return msgspec.structs.replace(volume, growing=growing, growing_to_bytes=volume.size_bytes)
+
+
+# --- pending snapshots --------------------------------------------------------------------
+
+
+def _follow_snapshot(
+    context: PlanningContext, volume: Volume, snapshot: Snapshot, report: PoolReport | None
+) -> None:
+    """Records that the snapshot exists, or fails it if it cannot be created."""
+    pool, name = volume.pool, f"{volume.name}@{snapshot.name}"
+    assert pool is not None  # noqa: S101 - it has the snapshot
+    # The next head of a detached volume runs the steps before anybody can write.
+    is_fixed = volume.user_attachment() is None and has_metadata(volume)
+    if is_fixed or (report is not None and report.step >= snapshot.device):
+        created = msgspec.structs.replace(snapshot, made_s=_time_of(context, snapshot, report))
+        context.records.put(
+            with_changed_snapshot(volume, _not_pending(pool, created.device), created)
+        )
+        context.event(Severity.INFO, "snapshot-created", volume.id, f"snapshot {name} is created")
+    elif not _is_behind_deletion(pool, snapshot) and (error := snapshot_error(context, volume)):
+        message = f"snapshot {name} cannot be created: {error.message}"
+        pool = without_device(pool, snapshot.device)
+        context.records.put(msgspec.structs.replace(volume, pool=pool))
+        for job in context.running_jobs(JobKind.SNAPSHOT, subject=volume.id):
+            if _snapshot_name(job) == snapshot.name:
+                context.fail_job(job, NoSpaceError(message, hint=error.hint))
+        context.event(Severity.WARNING, "snapshot-failed", volume.id, message)
+
+
+def _time_of(context: PlanningContext, snapshot: Snapshot, report: PoolReport | None) -> float:
+    """Returns when the snapshot was created. Its head's report may be late, and its clock wrong."""
+    times = {} if report is None else dict(report.snapshot_times)
+    return min(context.wall_s, max(snapshot.made_s, times.get(snapshot.device, context.wall_s)))
+
+
+def _is_behind_deletion(pool: Pool, snapshot: Snapshot) -> bool:
+    """Returns whether the pool's next step may free space for the snapshot."""
+    return any(
+        step.kind is StepKind.DELETE and step.number < snapshot.device for step in pool.steps[:1]
+    )
+
+
+# --- jobs ---------------------------------------------------------------------------------
+
+
+def _snapshot_name(job: Job) -> str:
+    return job.about.rpartition("@")[2]
+
+
+def follow_snapshot_job(context: PlanningContext, job: Job) -> None:
+    """Ends the job when the snapshot exists, and is attached or detached as requested."""
+    volume = context.records.volumes.get(VolumeId(job.subject))
+    pool = None if volume is None else volume.pool
+    snapshot = None if volume is None else find_snapshot(volume, _snapshot_name(job))
+    if volume is None or pool is None or snapshot is None:
+        raise ConflictError(f"snapshot {job.about} was deleted")
+    if snapshot.device in pool.pending or not has_metadata(volume):
+        return
+    if volume.user_attachment() is None:
+        context.end_job(job, _outcome(job, msgspec.structs.replace(snapshot, attached=False)))
+        return
+    report = pool_report(context, volume)
+    if report is None or report.step < snapshot.device:
+        return
+    has_device = snapshot.device in report.snapshots
+    is_version = snapshot in previous_versions(volume)  # it keeps its device
+    if has_device == snapshot.attached or (is_version and not snapshot.attached):
+        context.end_job(job, _outcome(job, snapshot))
+    elif has_device and report.users and _has_tried_detach(context, volume, snapshot):
+        context.fail_job(job, _in_use(job, report))
+        kept = msgspec.structs.replace(snapshot, attached=True)
+        context.records.put(with_changed_snapshot(volume, pool, kept))
+
+
+def _outcome(job: Job, snapshot: Snapshot) -> str:
+    if snapshot.attached:
+        return f"snapshot {job.about} is {volume_device(job.about)} on its head"
+    was_attached = snapshot.told_revision > 0
+    return f"snapshot {job.about} is {'detached' if was_attached else 'created'}"
+
+
+def _has_tried_detach(context: PlanningContext, volume: Volume, snapshot: Snapshot) -> bool:
+    """Returns whether the head has reported since it was asked to detach the snapshot."""
+    attachment = volume.attachment
+    last = None if attachment is None else context.node_status[attachment.head].report
+    return last is not None and last.revision > snapshot.told_revision
+
+
+def _in_use(job: Job, report: PoolReport) -> BusyError:
+    return BusyError(
+        f"snapshot {job.about} is in use: {', '.join(report.users)}",
+        hint="unmount it or stop these programs first",
+    )
