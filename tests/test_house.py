@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 import tomllib
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ ROOT = Path(__file__).resolve().parent.parent
 TOOLS = Path(sys.executable).parent
 TOOL_LIMIT_S = 600
 LINES_MAX = 600
+MODULES_MAX = 30
 MODULES = sorted((ROOT / "vastskyd").rglob("*.py"))
 
 
@@ -63,6 +65,12 @@ def test_modules_are_short_apart_from_tables() -> None:
     sizes = {path: lines_outside_tables(path) for path in candidates}
     long = [f"{path.relative_to(ROOT)}: {n} lines" for path, n in sizes.items() if n > LINES_MAX]
     assert not long, f"split modules of more than {LINES_MAX} lines by subject: {long}"
+
+
+def test_packages_have_few_modules() -> None:
+    sizes = Counter(path.parent for path in MODULES)
+    large = [f"{path.relative_to(ROOT)}: {n}" for path, n in sizes.items() if n > MODULES_MAX]
+    assert not large, f"split packages of more than {MODULES_MAX} modules by subject: {large}"
 
 
 def test_shell_scripts_can_be_read() -> None:

@@ -15,9 +15,8 @@ from vastskyd.manager.features.objects import creation as store_creation
 from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
-from vastskyd.manager.state.guest_disks import GUEST_DISK_MIN_BYTES
 from vastskyd.manager.state.space import new_segments
-from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES
+from vastskyd.manager.state.space.capacity import GUEST_DISK_MIN_BYTES, VOLUME_MIN_BYTES
 from vastskyd.manager.state.space.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
 from vastskyd.model.cluster import network, uses
 from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX

@@ -23,7 +23,7 @@ from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
-from vastskyd.manager.state.space.sector_sizes import place_replacement
+from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.model.api.requests import AttachVolume, CreateVolume, ScrubVolume
 from vastskyd.model.cluster.records import AttachmentState, Layout
 from vastskyd.model.errors import ConflictError

@@ -225,8 +225,8 @@ def messages(model: Model) -> Iterator[Model]:
 
 
 def decide(model: Model) -> Model:
-    """Changes the set as manager/rules/legs/redundancy.py does. Any report can make it smaller; only one
-    that reflects the newest desired state can make it larger."""
+    """Changes the set as manager/rules/legs/redundancy.py does. Any report can make it smaller;
+    only one that reflects the newest desired state can make it larger."""
     if model.heard is None:
         return model
     seen, conditions = model.heard

@@ -16,7 +16,7 @@ from vastskyd.manager.commands.settings import set_volume_transport
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
-from vastskyd.manager.state.space.sector_sizes import place_replacement
+from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.model.api.requests import SetVolumeTransport
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.errors import ConflictError

@@ -102,7 +102,7 @@ MUTANTS = (
     _simulated(
         "on-older-storage",
         "a leg moves to a host that drops the key's id from its disk",
-        "vastskyd/manager/state/space/sector_sizes.py",
+        "vastskyd/manager/state/space/leg_placement.py",
         (".lacks_for(volume, Role.STORAGE)", ".lacks[:0]"),
         "older_hosts_get_no_encrypted_volume",
     ),

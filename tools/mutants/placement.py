@@ -5,7 +5,7 @@ from tools.mutants.mutant import mutant
 _MOVES = "vastskyd/manager/rules/legs/moves.py"
 _PLANNER = "vastskyd/manager/rules/legs/move_planner.py"
 _BALANCE = "vastskyd/manager/rules/legs/balance.py"
-_SIZES = "vastskyd/manager/state/space/sector_sizes.py"
+_LEG_PLACEMENT = "vastskyd/manager/state/space/leg_placement.py"
 
 _REBALANCE = "tests/sim/test_rebalance.py"
 _CLASSES = "tests/sim/test_disk_classes.py"
@@ -86,7 +86,7 @@ MUTANTS = (
     mutant(
         "placement-class-blocks-pools",
         "a full class blocks repairs and the writes to a pool",
-        _SIZES,
+        _LEG_PLACEMENT,
         ('return volume, msgspec.structs.replace(volume, disk_class="")', "return (volume,)"),
         f"{_CLASSES}::test_pool_takes_another_class_rather_than_block_writes",
     ),

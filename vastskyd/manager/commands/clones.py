@@ -1,7 +1,7 @@
 """Executes the requests for clones: new volumes with the contents of a volume or snapshot.
 
 Each segment of a clone begins on a device in the source's pool, which the source's head exports,
-and is copied from there like one that gets another layout (manager/rules/legs/layout_changes.py). So the
+and is copied from there like one that gets another layout (rules/legs/layout_changes.py). So the
 clone can be used at once, and has every write when its own copies take over.
 """
 
@@ -19,7 +19,6 @@ from vastskyd.manager.rules.pools.clones import with_clone, with_clone_segments
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.encryption import check_formatted
-from vastskyd.manager.state.guest_disks import rounded_size
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.pools import (
     METADATA_MIN_BYTES,
@@ -33,7 +32,7 @@ from vastskyd.manager.state.pools import (
     pool_report,
     supports_unzeroed,
 )
-from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, wanted_copies
+from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, rounded_size, wanted_copies
 from vastskyd.manager.state.space.new_segments import check_thin_size, place_for
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts, hosts_without

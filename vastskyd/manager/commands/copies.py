@@ -15,10 +15,10 @@ from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.conversion_space import conversion_shortage
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.space.geometry import check_options, full_copies, legs_for
 from vastskyd.manager.state.space.leg_placement import host_shortage
+from vastskyd.manager.state.space.new_segments import conversion_shortage
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.space.shortage import class_note
 from vastskyd.manager.state.support import (

@@ -5,9 +5,9 @@ import msgspec
 from vastskyd.manager.rules.pools.growth import begin_growth
 from vastskyd.manager.state.clones import check_copied, source_of
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.guest_disks import rounded_size
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import check_pool_created, check_pool_size, is_growing, is_thin
+from vastskyd.manager.state.space.capacity import rounded_size
 from vastskyd.manager.state.space.new_segments import check_thin_size, place_for
 from vastskyd.manager.state.support import hosts_without
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created
@@ -22,7 +22,7 @@ from vastskyd.model.units import align_up, format_unrounded
 
 def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
     """Starts or queues the growth, and returns the job that ends when the volume's device has the
-    new size (manager/rules/pools/growth.py). A repeated request returns that job, or a completed one.
+    new size (rules/pools/growth.py). A repeated request returns that job, or a completed one.
     """
     volume = context.records.volume(request.volume)
     size_bytes = rounded_size(request.size_bytes, volume.sector_bytes, for_guest=volume.for_guest)

@@ -1,7 +1,7 @@
 """Executes the requests for snapshots.
 
 Each changes the record of the volume's pool. Changes to the pool itself become numbered steps,
-which the volume's head runs (manager/rules/pools/thin_pools.py); if it is detached, at its next attachment.
+which the volume's head runs (rules/pools/thin_pools.py); if it is detached, at its next attachment.
 """
 
 import msgspec

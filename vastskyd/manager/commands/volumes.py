@@ -23,12 +23,11 @@ from vastskyd.manager.rules.deletion import check_deletion, check_no_clones, del
 from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.guest_disks import check_guest_size, rounded_size
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.services import how_to_detach
-from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES
+from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, check_guest_size, rounded_size
 from vastskyd.manager.state.space.geometry import wanted_geometry
 from vastskyd.manager.state.space.new_segments import place_new, place_widest
 from vastskyd.manager.state.support import check_cluster, check_heads, check_reported

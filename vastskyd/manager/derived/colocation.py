@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 from enum import StrEnum
 
-from vastskyd.manager.rules.legs.migration import is_attached, place_farther_apart, shares_hardware
+from vastskyd.manager.rules.legs.migration import place_farther_apart, shares_hardware
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import is_attached
 from vastskyd.manager.state.space.leg_placement import host_shortage
 from vastskyd.manager.state.space.placement import FreeSpace, separation
 from vastskyd.model.cluster.layouts import LAYOUTS

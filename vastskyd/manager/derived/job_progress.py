@@ -15,13 +15,13 @@ from vastskyd.manager.rules.hosts.maintenance import maintenance_progress
 from vastskyd.manager.rules.legs.balance import moves_of
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes, wait_for_space
 from vastskyd.manager.rules.legs.scrub import scrub_progress
+from vastskyd.manager.state.absences import waiting_for_disks, waiting_for_nodes
 from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import Progress
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
 from vastskyd.manager.state.space.marks import new_legs, targets_of
-from vastskyd.manager.state.waiting import waiting_for_disks, waiting_for_nodes
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.pools import snapshot_obstacle
 from vastskyd.model.cluster.records import (

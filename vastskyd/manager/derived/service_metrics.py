@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
-from vastskyd.manager.derived.service_views import service_view
+from vastskyd.manager.derived.volume_views import service_view
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.views import ServiceView
 from vastskyd.model.cluster.serving import ServiceState

@@ -4,20 +4,20 @@ import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
-from vastskyd.manager.derived.cache_views import cache_note
 from vastskyd.manager.derived.fault_tolerance import (
     needed_legs,
     tolerated_failures,
 )
 from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.placement_views import local_copy_note
-from vastskyd.manager.derived.service_views import service_view
 from vastskyd.manager.derived.uses import user_views
 from vastskyd.manager.rules.legs.copy_changes import change_note
+from vastskyd.manager.state.caches import leg_obstacle, may_cache, volume_obstacle
 from vastskyd.manager.state.clones import is_on_source, is_pending, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.pools import is_thin, pool_report
+from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.uses import live_uses
@@ -26,6 +26,7 @@ from vastskyd.model.api.requests import CountVolumes, ListVolumes, VolumeOrder
 from vastskyd.model.api.views import (
     LegView,
     SegmentView,
+    ServiceView,
     SnapshotView,
     VolumeCounts,
     VolumeList,
@@ -33,13 +34,21 @@ from vastskyd.model.api.views import (
 )
 from vastskyd.model.cluster.labels import check_labels, has_labels
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import AttachmentState, Leg, Segment, Volume, VolumeState
+from vastskyd.model.cluster.records import (
+    AttachmentState,
+    CacheMode,
+    Leg,
+    Segment,
+    Volume,
+    VolumeState,
+)
+from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.cluster.volume_settings import SHOWN, values_of
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.segment_layout import leg_data_length
-from vastskyd.model.state.reported_state import LegCondition, LegStatus
+from vastskyd.model.state.reported_state import LegCondition, LegStatus, ServiceReport
 
 
 def list_volumes(context: PlanningContext, request: ListVolumes) -> VolumeList:
@@ -318,4 +327,56 @@ def _leg_view(
         total_bytes=leg_data_length(segment.length_bytes, data_legs) if filling else 0,
         offset_bytes=0 if extent is None else extent.offset_bytes,
         write_back=status is not None and status.write_back,
+    )
+
+
+def cache_note(
+    context: PlanningContext, volume: Volume, statuses: dict[ExtentId, LegStatus]
+) -> str:
+    """Explains where the volume's legs do not use its cache mode."""
+    if not may_cache(volume):
+        why = volume_obstacle(volume) if volume.cache is CacheMode.WRITE_BACK else ""
+        is_pending = any(status.write_back for status in statuses.values())
+        notes = (
+            why and f"not used, because {why}",
+            is_pending and "some legs still use write-back",
+        )
+        return "; ".join(note for note in notes if note)
+    on = volume.attachment
+    if on is None or on.mending:
+        return ""
+    kinds = (
+        leg_obstacle(segment, leg) or _connection_obstacle(context.node_of(leg.extent), on.head)
+        for segment in volume.segments
+        for leg in segment.legs
+        if (status := statuses.get(leg.extent)) is not None
+        and status.condition in (LegCondition.ACTIVE, LegCondition.RECOVERING)
+        and not status.write_back
+    )
+    listed = "; ".join(dict.fromkeys(kinds))
+    return listed and f"not used for {listed}"
+
+
+def _connection_obstacle(node: NodeId | None, head: NodeId) -> str:
+    if node == head:
+        return "legs on the head's own disks, until the volume is attached again"
+    return f"legs on {node}, which does not offer it"
+
+
+def service_view(context: PlanningContext, volume: Volume) -> ServiceView | None:
+    """Returns the view of the volume's services, or None if it is not served."""
+    serving = volume.serving
+    if serving is None:
+        return None
+    report = service_report(context, volume) or ServiceReport()
+    return ServiceView(
+        kind=serving.kind,
+        state=service_state(context, volume),
+        address=serving.address,
+        gateway=serving.gateway,
+        mount_point="" if serving.mount is None else mount_point(volume.name),
+        owner="" if serving.mount is None else serving.mount.owner,
+        units=serving.units,
+        clients=report.clients,
+        problem=report.problem,
     )

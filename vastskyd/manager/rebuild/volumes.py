@@ -4,10 +4,10 @@ Why this is safe: each commit that changes a segment's legs gives the segment a 
 each extent's metadata describes the whole segment as of some revision. The rebuild uses the highest
 revision found. Later commits may be unknown, because disks are updated after the commit. But a leg
 only enters the in-sync set after a disk of the set has recorded it as joining
-(rules/legs/redundancy.py). So if all legs that this revision calls in-sync or joining are found, every
-later set consists of these legs. One of them holds every acknowledged write, and md's event counts
-show which. A rebuilt segment is therefore *in doubt*: until its array has been complete once, it is
-assembled from all of these legs (or, by force, from fewer).
+(rules/legs/redundancy.py). So if all legs that this revision calls in-sync or joining are found,
+every later set consists of these legs. One of them holds every acknowledged write, and md's event
+counts show which. A rebuilt segment is therefore *in doubt*: until its array has been complete
+once, it is assembled from all of these legs (or, by force, from fewer).
 
 A volume whose device exists on a head stays attached there. Its in-sync set is the set of legs that
 the head's md writes to.

@@ -1,11 +1,43 @@
-"""Follows what heads report of encrypted volumes."""
+"""Completes new volumes: makes them available, and records that a LUKS header was written."""
 
 import msgspec
 
+from vastskyd.manager.rules.legs.copy_changes import described
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.manager.state.uses import use_status
-from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.records import ExtentState, FailureDomain, Severity, Volume, VolumeState
+from vastskyd.model.units import format_size
+
+
+def finish_creations(context: PlanningContext) -> None:
+    """Makes a new volume available when all its extents are ready, and ends its job."""
+    for volume in context.volumes():
+        if volume.state is not VolumeState.CREATING:
+            continue
+        legs = (leg for segment in volume.active_segments() for leg in segment.legs)
+        extents = [context.records.extents.get(leg.extent) for leg in legs]
+        if all(extent and extent.state is ExtentState.READY for extent in extents):
+            context.records.put(msgspec.structs.replace(volume, state=VolumeState.AVAILABLE))
+            for job in context.running_jobs(JobKind.CREATE, subject=volume.id):
+                context.end_job(job, f"volume {volume.name} created{_parity_note(context, volume)}")
+            message = f"volume {volume.name} is created"
+            context.event(Severity.INFO, "volume-created", volume.id, message)
+            for extension in context.extensions:
+                extension.on_created(context, context.records.volumes[volume.id])
+
+
+def _parity_note(context: PlanningContext, volume: Volume) -> str:
+    parity_legs = LAYOUTS[volume.layout].parity_legs
+    if not parity_legs:
+        return ""
+    raw = format_size(extent_bytes(context, volume.active_segments()))
+    what = "host" if context.failure_domain is FailureDomain.HOST else "disk"
+    some = f"one {what}" if parity_legs == 1 else f"two {what}s"
+    return f": {described(volume)}, {raw} on disks; {some} may fail"
 
 
 def record_headers(context: PlanningContext) -> None:
@@ -17,7 +49,7 @@ def record_headers(context: PlanningContext) -> None:
 
 
 def _is_unlocked(context: PlanningContext, volume: Volume) -> bool:
-    """A shared volume is unlocked by its users, not by its head."""
+    """Returns whether the head has unlocked the volume or, if it is shared, one of its users."""
     if volume.shared:
         uses = (use_status(context, volume, use) for use in volume.uses)
         return any(each is not None and each.size_bytes for each in uses)

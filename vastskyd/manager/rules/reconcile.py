@@ -7,8 +7,6 @@ The changes of a pass are committed together before any node is sent its new des
 from collections.abc import Callable, Collection, Iterator, Mapping
 from itertools import chain
 
-import msgspec
-
 from vastskyd.manager.rules.attachment.attach import fail_over
 from vastskyd.manager.rules.attachment.caches import follow_caches, restart_after_cache_loss
 from vastskyd.manager.rules.attachment.detached_repair import repair_detached
@@ -16,13 +14,14 @@ from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
 from vastskyd.manager.rules.attachment.services import record_file_systems
 from vastskyd.manager.rules.attachment.states import follow_attachments
 from vastskyd.manager.rules.attachment.uses import follow_shared_attach_jobs, follow_uses
-from vastskyd.manager.rules.creation import record_headers
+from vastskyd.manager.rules.creation import finish_creations, record_headers
 from vastskyd.manager.rules.hosts.disk_discovery import follow_candidates
 from vastskyd.manager.rules.hosts.disks import follow_disks, follow_extents, follow_moved_disks
 from vastskyd.manager.rules.hosts.maintenance import follow_maintenance
 from vastskyd.manager.rules.hosts.managers import finish_manager_changes
+from vastskyd.manager.rules.hosts.nodes import clear_returned_nodes
 from vastskyd.manager.rules.legs.balance import balance, follow_classes
-from vastskyd.manager.rules.legs.copy_changes import change_copies, described
+from vastskyd.manager.rules.legs.copy_changes import change_copies
 from vastskyd.manager.rules.legs.layout_changes import change_layouts, follow_layout_changes
 from vastskyd.manager.rules.legs.migration import migrate_legs
 from vastskyd.manager.rules.legs.moves import follow_marks
@@ -37,11 +36,7 @@ from vastskyd.manager.rules.pools.thin_pools import follow_pools
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
 from vastskyd.manager.state.extension import Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
-from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import ExtentState, FailureDomain, Severity, Volume, VolumeState
-from vastskyd.model.units import format_size
 
 _Rule = Callable[[PlanningContext], None]
 
@@ -138,40 +133,6 @@ def next_timeout_s(context: PlanningContext) -> float:
     if context.condition_timers:  # their rules check the timeouts
         left_s.append(_CONDITION_POLL_S)
     return min((each_s for each_s in left_s if each_s > 0), default=float("inf"))
-
-
-def clear_returned_nodes(context: PlanningContext) -> None:
-    """Clears the `lost` flag of nodes that are back online."""
-    for node in list(context.records.nodes.values()):
-        if node.lost and context.node_status[node.id].online:
-            context.records.put(msgspec.structs.replace(node, lost=False))
-
-
-def finish_creations(context: PlanningContext) -> None:
-    """Makes a new volume available when all its extents are ready, and ends its job."""
-    for volume in context.volumes():
-        if volume.state is not VolumeState.CREATING:
-            continue
-        legs = (leg for segment in volume.active_segments() for leg in segment.legs)
-        extents = [context.records.extents.get(leg.extent) for leg in legs]
-        if all(extent and extent.state is ExtentState.READY for extent in extents):
-            context.records.put(msgspec.structs.replace(volume, state=VolumeState.AVAILABLE))
-            for job in context.running_jobs(JobKind.CREATE, subject=volume.id):
-                context.end_job(job, f"volume {volume.name} created{_parity_note(context, volume)}")
-            message = f"volume {volume.name} is created"
-            context.event(Severity.INFO, "volume-created", volume.id, message)
-            for extension in context.extensions:
-                extension.on_created(context, context.records.volumes[volume.id])
-
-
-def _parity_note(context: PlanningContext, volume: Volume) -> str:
-    parity_legs = LAYOUTS[volume.layout].parity_legs
-    if not parity_legs:
-        return ""
-    raw = format_size(extent_bytes(context, volume.active_segments()))
-    what = "host" if context.failure_domain is FailureDomain.HOST else "disk"
-    some = f"one {what}" if parity_legs == 1 else f"two {what}s"
-    return f": {described(volume)}, {raw} on disks; {some} may fail"
 
 
 # These start work that can wait, and whose result depends on which hosts are available.

@@ -1,13 +1,15 @@
-"""Finds the storage hosts that take no new extents now, and names them in refusals."""
+"""Finds the hosts and disks that are unavailable, and names them in refusals and job messages."""
+
+from collections.abc import Iterable
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, absence_limit_s, awaited_hosts
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import DiskState, Node
+from vastskyd.model.cluster.records import SERVING, DiskState, Node
 from vastskyd.model.errors import NoSpaceError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import ExtentId, NodeId
 
 
 def absent_spaces(context: PlanningContext) -> list[FreeSpace]:
@@ -101,3 +103,22 @@ def _with_missing_disk(context: PlanningContext, error: NoSpaceError) -> NoSpace
 
 def _in_maintenance(context: PlanningContext, nodes: list[NodeId]) -> list[NodeId]:
     return [node for node in nodes if context.records.nodes[node].maintenance is not None]
+
+
+def waiting_for_nodes(context: PlanningContext, nodes: Iterable[NodeId]) -> str:
+    """Returns a message that names the unreachable nodes; empty if all are online."""
+    offline = sorted({node for node in nodes if not context.node_status[node].online})
+    verb = "is" if len(offline) == 1 else "are"
+    return f"waiting for {', '.join(offline)}, which {verb} unreachable" if offline else ""
+
+
+def waiting_for_disks(context: PlanningContext, extents: Iterable[ExtentId]) -> str:
+    """Returns a message that names the extents' unreachable nodes, or else one of their disks that
+    is out of service; empty if all are usable."""
+    disks = [disk for disk in map(context.records.disk_of, extents) if disk is not None]
+    lost = (
+        f"waiting for disk {disk_name(disk)}, which is {disk.state}"
+        for disk in disks
+        if disk.state not in SERVING
+    )
+    return waiting_for_nodes(context, (disk.node for disk in disks)) or min(lost, default="")

@@ -1,11 +1,17 @@
-"""Finds what nodes report about a volume and its legs."""
+"""Looks up the state of a volume and its legs in the records and the nodes' reports."""
 
 from collections.abc import Iterable
 
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import SERVING, Attachment, Segment, Volume
+from vastskyd.model.cluster.records import (
+    SERVING,
+    Attachment,
+    AttachmentState,
+    Segment,
+    Volume,
+)
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import spare_legs
@@ -25,6 +31,11 @@ def required_segments(volume: Volume) -> tuple[Segment, ...]:
         return volume.segments
     used = {each.parity.journal for each in volume.segments if each.parity is not None}
     return (*volume.segments, *(each for each in volume.journals if each.index in used))
+
+
+def is_attached(volume: Volume) -> bool:
+    attachment = volume.attachment
+    return attachment is not None and attachment.state is AttachmentState.ATTACHED
 
 
 def leg_statuses(context: PlanningContext, volume: Volume) -> dict[ExtentId, LegStatus]:

@@ -555,9 +555,11 @@ class Volume(SparseRecord):
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The requested mode."""
     cached: bool = False
-    """Its legs may hold unflushed writes, or may have lost some (manager/rules/attachment/caches.py)."""
+    """Its legs may hold unflushed writes, or may have lost some
+    (manager/rules/attachment/caches.py)."""
     shared: bool = False
-    """Several hosts may use it, and its head can change under I/O (manager/rules/attachment/uses.py)."""
+    """Several hosts may use it, and its head can change under I/O
+    (manager/rules/attachment/uses.py)."""
     uses: tuple[Use, ...] = ()
     last_use: int = 0
     """The number of the latest use. It never decreases."""

@@ -16,11 +16,11 @@ from vastskyd.manager.features.backups.tasks import (
     possible_heads,
     rival_on,
 )
+from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import CANCELLED, JobType, Progress
 from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.space.pool_growth import stall_note
-from vastskyd.manager.state.waiting import waiting_for_nodes
 from vastskyd.model.cluster.backups import BackupTask, Operation
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.pools import PoolCondition

@@ -12,8 +12,7 @@ from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.legs.copy_changes import described
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.guest_disks import rounded_size
-from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, wanted_copies
+from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, rounded_size, wanted_copies
 from vastskyd.manager.state.space.geometry import count_domains, substitutes
 from vastskyd.manager.state.space.new_segments import place_widest
 from vastskyd.manager.state.space.placement import PlacementPolicy

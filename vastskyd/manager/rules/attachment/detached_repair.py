@@ -19,7 +19,6 @@ from vastskyd.manager.rules.attachment.attach import (
     with_unclean_head,
 )
 from vastskyd.manager.rules.legs.layout_changes import is_copied
-from vastskyd.manager.rules.legs.migration import place_elsewhere
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds, is_gone
 from vastskyd.manager.state.clones import has_readers, readers_of
 from vastskyd.manager.state.context import PlanningContext
@@ -35,9 +34,9 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
+from vastskyd.manager.state.space.leg_placement import can_replace, place_elsewhere
 from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.manager.state.space.placement import FreeSpace
-from vastskyd.manager.state.space.sector_sizes import can_replace
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal

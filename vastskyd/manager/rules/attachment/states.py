@@ -252,7 +252,7 @@ def _replace_lost_journals(
     """Gives up the journals without a recovery quorum, if nothing else prevents the attach.
 
     Replaying a stale copy would undo acknowledged writes. A journal gets zeroed legs instead
-    (redundancy.py), which the head adopts as an empty journal.
+    (legs/redundancy.py), which the head adopts as an empty journal.
     """
     if _has_restarting_host(context, volume) or not all(
         spare_legs(each, len(fenced_legs(context, each, attachment.epoch))) >= 0

@@ -88,7 +88,7 @@ def end_maintenance(context: PlanningContext, node: Node, why: str) -> None:
 
 
 def _move_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> None:
-    """Starts detaching the volumes that a standby head can take over (attachment_states.py)."""
+    """Starts detaching the volumes that a standby head can take over (attachment/states.py)."""
     for volume in attached_to(context, node):
         attachment = volume.attachment
         if (
@@ -124,7 +124,7 @@ def keep_on(context: PlanningContext, head: NodeId, volume: Volume, why: str) ->
 
 def _move_single_copies(context: PlanningContext, node: Node) -> None:
     """Starts copying unmirrored segments to other hosts, one segment of a volume at a time.
-    migration.py moves the legs of mirrored segments."""
+    legs/migration.py moves the legs of mirrored segments."""
     for volume_id in {v.id: None for v, s, _ in legs_of(context, node) if is_unmirrored(v, s)}:
         volume = context.records.volumes[volume_id]
         if any(each.layout or each.change for each in volume.segments):

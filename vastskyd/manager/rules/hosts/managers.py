@@ -1,8 +1,8 @@
 """Ends the job of a change of managers, and describes its progress."""
 
+from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
-from vastskyd.manager.state.waiting import waiting_for_nodes
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Cluster
 from vastskyd.model.ids import NodeId

@@ -1,4 +1,4 @@
-"""Removes nodes from the cluster.
+"""Records the return of lost nodes, and removes nodes from the cluster.
 
 A reachable node must be empty. A dead one is removed together with its disks if other hosts have
 all of their data.
@@ -23,10 +23,24 @@ from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
 from vastskyd.manager.state.uses import use_on
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import AttachmentState, Disk, LegState, Node, Severity, Volume
+from vastskyd.model.cluster.records import (
+    AttachmentState,
+    Disk,
+    LegState,
+    Node,
+    Severity,
+    Volume,
+)
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.times import format_duration
+
+
+def clear_returned_nodes(context: PlanningContext) -> None:
+    """Clears the `lost` flag of nodes that are back online."""
+    for node in list(context.records.nodes.values()):
+        if node.lost and context.node_status[node.id].online:
+            context.records.put(msgspec.structs.replace(node, lost=False))
 
 
 def remove(context: PlanningContext, node: Node) -> None:

@@ -11,7 +11,12 @@ from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.legs.migration import host_shortages, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_bytes
 from vastskyd.manager.rules.legs.transport_changes import is_switching
-from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_released
+from vastskyd.manager.state.absences import (
+    absent_nodes,
+    describe_absences,
+    is_released,
+    waiting_for_disks,
+)
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
@@ -19,7 +24,6 @@ from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.space.geometry import count_domains
 from vastskyd.manager.state.uses import use_on
-from vastskyd.manager.state.waiting import waiting_for_disks
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance

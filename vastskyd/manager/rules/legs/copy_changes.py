@@ -27,13 +27,13 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.space.geometry import with_own_layout
-from vastskyd.manager.state.space.leg_placement import host_shortage
-from vastskyd.manager.state.space.placement import PlacedExtent, describe_legs
-from vastskyd.manager.state.space.sector_sizes import (
+from vastskyd.manager.state.space.leg_placement import (
     class_choices,
+    host_shortage,
     place_matching_leg,
-    sector_size_note,
 )
+from vastskyd.manager.state.space.placement import PlacedExtent, describe_legs
+from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.space.shortage import class_note
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length

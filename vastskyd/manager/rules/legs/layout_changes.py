@@ -18,6 +18,7 @@ from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.leg_status import needs_migration, recorded_legs, volume_status
 from vastskyd.manager.state.space.geometry import with_own_layout
+from vastskyd.manager.state.space.leg_placement import class_choices, place_matching_leg
 from vastskyd.manager.state.space.new_segments import new_segment, release_legs, suitable
 from vastskyd.manager.state.space.placement import (
     PlacedExtent,
@@ -26,7 +27,6 @@ from vastskyd.manager.state.space.placement import (
     place_segment,
     separation,
 )
-from vastskyd.manager.state.space.sector_sizes import class_choices, place_matching_leg
 from vastskyd.model.cluster.layouts import SINGLE_COPY
 from vastskyd.model.cluster.records import (
     AttachmentState,

@@ -17,6 +17,7 @@ from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import (
     active_legs,
+    is_attached,
     is_readable,
     leg_statuses,
     needs_migration,
@@ -24,19 +25,17 @@ from vastskyd.manager.state.leg_status import (
     recorded_legs,
     required_segments,
 )
-from vastskyd.manager.state.space.leg_placement import replacement_shortage
-from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacedExtent, separation
-from vastskyd.manager.state.space.sector_sizes import (
+from vastskyd.manager.state.space.leg_placement import (
     can_replace,
-    class_choices,
-    place_in_class,
+    place_elsewhere,
     place_matching_leg,
-    sector_size_note,
+    replacement_shortage,
 )
+from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacedExtent, separation
+from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
-    AttachmentState,
     Disk,
     FailureDomain,
     Leg,
@@ -330,25 +329,6 @@ def _running_moves(context: PlanningContext) -> Iterator[set[DiskId]]:
                 yield disks_of(context, segment.in_sync())
 
 
-def place_elsewhere(
-    context: PlanningContext,
-    volume: Volume,
-    segment: Segment,
-    failing: ExtentId,
-    spaces: Sequence[FreeSpace],
-) -> PlacedExtent | None:
-    """Returns space for a leg that replaces the `failing` one: on a host without a leg of the
-    segment if possible, else wherever the failure domain allows, and lastly in another class."""
-    there = context.locations(leg.extent for leg in segment.legs)
-    length_bytes = leg_length(volume, segment)
-    found = (
-        place_matching_leg(context, each, length_bytes, spaces, there, FailureDomain.HOST)
-        or place_in_class(context, each, segment, failing, spaces)
-        for each in class_choices(volume)
-    )
-    return next(filter(None, found), None)
-
-
 def place_farther_apart(
     context: PlanningContext, volume: Volume, segment: Segment, spaces: Sequence[FreeSpace]
 ) -> PlacedExtent | None:
@@ -357,8 +337,3 @@ def place_farther_apart(
     better = [space for space in spaces if _is_farther_apart(there, space.location)]
     length_bytes = leg_length(volume, segment)
     return place_matching_leg(context, volume, length_bytes, better, there, FailureDomain.DISK)
-
-
-def is_attached(volume: Volume) -> bool:
-    attachment = volume.attachment
-    return attachment is not None and attachment.state is AttachmentState.ATTACHED

@@ -17,9 +17,9 @@ from vastskyd.manager.rules.legs.moves import why_not_now, why_unmovable
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.space.balancing import Sweep
 from vastskyd.manager.state.space.disk_classes import legs_outside_class
+from vastskyd.manager.state.space.leg_placement import can_hold
 from vastskyd.manager.state.space.marks import Targets, copied_legs, keeps_spread, take_each
 from vastskyd.manager.state.space.placement import Location
-from vastskyd.manager.state.space.sector_sizes import can_hold
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Disk, Extent, Leg, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, NodeId

@@ -10,12 +10,13 @@ from collections.abc import Iterable
 import msgspec
 
 from vastskyd.manager.rules.legs.layout_changes import begin_change, drop_change
-from vastskyd.manager.rules.legs.migration import all_legs_active, is_attached, place_farther_apart
+from vastskyd.manager.rules.legs.migration import all_legs_active, place_farther_apart
 from vastskyd.manager.rules.legs.redundancy import add_leg, is_gone, remove_leg
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_down
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.leg_status import needs_migration
+from vastskyd.manager.state.leg_status import is_attached, needs_migration
+from vastskyd.manager.state.space.leg_placement import can_hold
 from vastskyd.manager.state.space.marks import (
     Targets,
     copied_legs,
@@ -27,7 +28,6 @@ from vastskyd.manager.state.space.marks import (
 )
 from vastskyd.manager.state.space.new_segments import with_journals
 from vastskyd.manager.state.space.placement import FreeSpace, PlacedExtent, PlacedSegment
-from vastskyd.manager.state.space.sector_sizes import can_hold
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (

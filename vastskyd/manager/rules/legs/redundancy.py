@@ -18,8 +18,8 @@ from vastskyd.manager.state.leg_status import (
     leg_statuses,
     needs_migration,
 )
+from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.manager.state.space.placement import PlacedExtent
-from vastskyd.manager.state.space.sector_sizes import place_replacement
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal

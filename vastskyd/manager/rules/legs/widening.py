@@ -11,8 +11,8 @@ from vastskyd.manager.rules.legs.copy_changes import (
 from vastskyd.manager.rules.legs.layout_changes import new_legs_fit
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.conversion_space import conversion_shortage
 from vastskyd.manager.state.space.geometry import legs_for
+from vastskyd.manager.state.space.new_segments import conversion_shortage
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Layout, Volume, VolumeState
 from vastskyd.model.ids import VolumeId

@@ -27,6 +27,7 @@ from vastskyd.manager.state.pools import (
     missing_space,
     pool_report,
 )
+from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.manager.state.space.new_segments import (
     extent_bytes,
     place_more,
@@ -34,7 +35,6 @@ from vastskyd.manager.state.space.new_segments import (
     with_journals,
 )
 from vastskyd.manager.state.space.pool_growth import first_extension, usable_copies
-from vastskyd.manager.state.space.sector_sizes import place_replacement
 from vastskyd.manager.state.uses import have_size
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.parity import is_journal

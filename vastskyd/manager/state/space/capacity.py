@@ -1,4 +1,4 @@
-"""Places new volumes, and calculates the largest size that fits."""
+"""Checks the sizes of new volumes, places them, and calculates the largest size that fits."""
 
 from collections.abc import Callable
 
@@ -25,7 +25,9 @@ from vastskyd.model.errors import InvalidError, NoSpaceError
 from vastskyd.model.ids import DiskId
 from vastskyd.model.units import (
     GRAIN_BYTES,
+    KIB,
     MIB,
+    SECTOR_BYTES,
     align_down,
     align_up,
     exact_size,
@@ -33,6 +35,7 @@ from vastskyd.model.units import (
     parse_size,
 )
 
+GUEST_DISK_MIN_BYTES = 64 * KIB
 VOLUME_MIN_BYTES = 8 * MIB
 
 # The largest size is exact up to this many disks, and within 1/256 with more, because the
@@ -166,6 +169,25 @@ def explain_volume(
         ),
         placed,
     )
+
+
+def rounded_size(size_bytes: int, sector_bytes: int = 0, *, for_guest: bool) -> int:
+    """Returns the size of the device for a requested size.
+
+    A guest disk has exactly that size, while its segments cover whole MiB. The rest is never
+    written, so it reads as zeros when the volume grows. It has large sectors only if its backup
+    could not be restored to other disks.
+    """
+    unit_bytes = sector_bytes or SECTOR_BYTES
+    return -(-size_bytes // unit_bytes) * unit_bytes if for_guest else align_up(size_bytes)
+
+
+def check_guest_size(size_bytes: int) -> None:
+    if size_bytes < GUEST_DISK_MIN_BYTES:
+        raise InvalidError(
+            f"{format_size(size_bytes)} is too small for a guest disk",
+            hint=f"ask for {format_size(GUEST_DISK_MIN_BYTES)} or more",
+        )
 
 
 def check_size(size_bytes: int) -> None:

@@ -1,5 +1,6 @@
 """Places new segments and their journals, and creates their records."""
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
@@ -18,6 +19,7 @@ from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.pools import STEP_MIN_BYTES, thin_data_bytes, thin_space, with_metadata
 from vastskyd.manager.state.space.capacity import place_on_emptiest, place_volume
 from vastskyd.manager.state.space.geometry import full_copies, with_own_layout
+from vastskyd.manager.state.space.leg_placement import can_hold
 from vastskyd.manager.state.space.placement import (
     POOL_SEGMENTS_MAX,
     SEGMENTS_MAX,
@@ -26,12 +28,12 @@ from vastskyd.manager.state.space.placement import (
     PlacementPolicy,
     find_places,
 )
-from vastskyd.manager.state.space.sector_sizes import can_hold, sector_bytes, sector_size_note
-from vastskyd.manager.state.space.shortage import fewer_legs_hint
+from vastskyd.manager.state.space.sector_sizes import sector_bytes, sector_size_note
+from vastskyd.manager.state.space.shortage import fewer_legs_hint, join_names
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import Parity, next_journal
 from vastskyd.model.cluster.pools import Pool
-from vastskyd.model.cluster.records import Layout, Leg, LegState, Segment, Volume
+from vastskyd.model.cluster.records import FailureDomain, Layout, Leg, LegState, Segment, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.units import align_down, align_up, format_above, format_size
 
@@ -270,3 +272,37 @@ def extent_bytes(context: PlanningContext, segments: tuple[Segment, ...]) -> int
     """Returns how much disk space the segments take."""
     extents = (context.records.extents.get(leg.extent) for each in segments for leg in each.legs)
     return sum(extent.length_bytes for extent in extents if extent is not None)
+
+
+def conversion_shortage(context: PlanningContext, volume: Volume) -> str:
+    """Describes what is missing to convert the waiting segments, or returns an empty string.
+
+    This only counts bytes, so a conversion may still have to wait for space. The segments' present
+    legs count as free, since they are released one after another.
+    """
+    waiting = [segment for segment in volume.all_segments() if segment.layout is not None]
+    if not waiting:
+        return ""
+    policy, domain = placement_policy(context, volume.copies, volume.layout), context.failure_domain
+    spaces = suitable(context, volume, context.free_spaces())
+    domain_of = {space.disk: space.location.domain(domain) for space in spaces}
+    free: Counter[str] = Counter()
+    for space in spaces:
+        free[domain_of[space.disk]] += space.free_bytes
+    what = "storage hosts" if domain is FailureDomain.HOST else "drives"
+    if len(free) < volume.copies:
+        have = f"{len(free)} {'has' if len(free) == 1 else 'have'}"
+        return f"{policy.described} need {volume.copies} {what}, and {have} a usable disk"
+    for leg in (leg for segment in waiting for leg in segment.all_legs()):
+        extent = context.records.extents.get(leg.extent)
+        if extent is not None and extent.disk in domain_of:
+            free[domain_of[extent.disk]] += extent.length_bytes
+    need_bytes = sum(policy.leg_bytes(segment.length_bytes) for segment in waiting)
+    if sum(min(each, need_bytes) for each in free.values()) >= volume.copies * need_bytes:
+        return ""
+    short = sorted((each, name) for name, each in free.items() if each < need_bytes)
+    some = [f"{format_size(each)} on {name}" for each, name in short]
+    return (
+        f"it needs {format_size(need_bytes)} on each of {volume.copies} {what}, and can use only"
+        f" {join_names(some, 'too little on ')}"
+    )

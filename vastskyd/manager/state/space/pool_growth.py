@@ -1,8 +1,8 @@
 """Finds space for thin pools, and explains why there is none.
 
 Writes wait while a pool is full. So while a host is unreachable or in maintenance, a pool gets
-segments with fewer copies, and the missing legs are added later (rules/legs/copy_changes.py). Full disks
-alone never make a volume less redundant than it is.
+segments with fewer copies, and the missing legs are added later (rules/legs/copy_changes.py). Full
+disks alone never make a volume less redundant than it is.
 
 An array with parity is created with all its legs. So with too few hosts, a volume with parity gets
 narrower or mirrored segments, which are converted later (rules/legs/layout_changes.py).
@@ -32,10 +32,10 @@ from vastskyd.manager.state.pools import (
     pool_report,
 )
 from vastskyd.manager.state.space.geometry import full_copies, substitutes
-from vastskyd.manager.state.space.leg_placement import host_shortage
+from vastskyd.manager.state.space.leg_placement import class_choices, host_shortage
 from vastskyd.manager.state.space.new_segments import Placed, segments_max, suitable
 from vastskyd.manager.state.space.placement import FreeSpace, find_places
-from vastskyd.manager.state.space.sector_sizes import class_choices, sector_size_note
+from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.space.shortage import class_note
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
