@@ -73,6 +73,20 @@ def test_the_same_key_twice_is_done_once_also_by_the_next_manager() -> None:
     simulate(body, lambda: SimCluster(3))
 
 
+def test_the_only_manager_can_be_removed_as_its_hint_says() -> None:
+    async def body(cluster: SimCluster) -> None:
+        removal = requests.RemoveNode(node=NodeId("h1"))
+        with pytest.raises(ConflictError) as refused:
+            await cluster.ask(removal)
+        assert "cluster set --manager" in refused.value.hint
+        for managers in (("h1", "h2", "s1"), ("h2",)):
+            await cluster.do(requests.SetManagers(managers=managers))
+        await cluster.ask(removal)
+        assert "h1" not in cluster.state().nodes
+
+    simulate(body, lambda: SimCluster(3))
+
+
 def test_remembered_keys_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dispatch, "REMEMBERED_MAX", 3)
 

@@ -192,7 +192,7 @@ class Certifier:
         await self._report(records, cas)
 
     async def _load_shared_ca(self, records: ClusterState) -> None:
-        """A new leader loads the CA from the records, because its own files may be outdated."""
+        """Loads the CA from the records, because a new leader's own files may be outdated."""
         generation = records.generation.get("manager")
         if (texts := self._unloaded_ca(records)) is not None:
             await self._ca.adopt(texts)

@@ -121,7 +121,7 @@ class ManagerChanges:
         await self._supervisor.execute(NoteManagers(managers=tuple(node.id for node in wanted)))
 
     async def _become_several(self, records: ClusterState, wanted: list[Node], job: Job) -> None:
-        """Each job founds its own etcd cluster: that of an earlier one may lack a majority."""
+        """Advances the move to etcd. Each job founds a cluster: an old one may lack a majority."""
         if self._founded != job.id:
             await self._report(f"starting etcd on {self._node}")
             await self._members.found(job.id)

@@ -358,7 +358,7 @@ class ManagerSupervisor:
         return await self.execute(request)
 
     async def _trusts(self, peer: NodeId, request: Record) -> bool:
-        """Also returns True if the active service refuses the request from anyone."""
+        """Returns whether the peer is trusted, or the active service refuses the request anyway."""
         match self._current:
             case Manager(records=records):
                 return access_of(records).trusts(peer)
@@ -369,7 +369,7 @@ class ManagerSupervisor:
         return True
 
     def _save_access(self) -> None:
-        """After an error, the next request or start tries again."""
+        """Saves changed access settings. After an error, the next request or start tries again."""
         records = self.records
         if records and records.cluster and (access := access_of(records)) != self._saved:
             try:

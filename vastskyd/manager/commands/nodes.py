@@ -46,7 +46,9 @@ def remove_node(context: PlanningContext, request: RemoveNode) -> None:
         others = "remove the other nodes, then " if len(context.records.nodes) > 1 else ""
         raise ConflictError(
             f"{node.id} is the manager; it cannot be removed",
-            hint=f"to dissolve the cluster: {others}on {node.id} `systemctl stop vastskyd &&"
+            hint="choose three managers with `vastskyctl cluster set --manager NODE`, then"
+            f" repeat that without {node.id}; or,"
+            f" to dissolve the cluster: {others}on {node.id} `systemctl stop vastskyd &&"
             " mv /var/lib/vastsky /var/lib/vastsky.old && systemctl start vastskyd`",
         )
     remove(context, node)

@@ -101,7 +101,8 @@ def _is_ready(context: PlanningContext, node: Node, volume: Volume) -> bool:
 
 
 def _is_in_network(context: PlanningContext, node: Node, volume: Volume) -> bool:
-    """Of a head that has not reported its networks, only the data networks are known."""
+    """Returns whether the head is in the address's network. Until it reports its networks, only the
+    data networks count."""
     if volume.serving is None or not volume.serving.address:
         return False
     if networks := context.node_status[node.id].networks:

@@ -69,7 +69,7 @@ class Dependents:
                 self.parts[node] = None
 
     def _follow_lost_leg(self, extent: Extent) -> None:
-        """The other disks of a segment record where a failed leg is, until its disk is removed."""
+        """Marks the segment's hosts as outdated: their disks record where a failed leg is."""
         volume = self._records.volumes.get(extent.volume)
         for segment in () if volume is None else volume.stored_segments():
             if segment.index == extent.segment:

@@ -53,7 +53,7 @@ def _of_segment(context: PlanningContext, segment: Segment, stale: set[ExtentId]
 
 
 def _is_up(context: PlanningContext, extent: ExtentId) -> bool:
-    """A host that only the manager cannot reach has not failed."""
+    """Returns whether the extent's disk works, and the manager or another host reaches its host."""
     disk = context.records.disk_of(extent)
     if disk is None or disk.state not in SERVING:
         return False

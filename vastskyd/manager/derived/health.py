@@ -201,7 +201,7 @@ def _rebuild_obstacle(context: PlanningContext, volume: Volume, segment: Segment
 def _complete_health(
     context: PlanningContext, volume: Volume, segment: Segment, own: dict[ExtentId, LegStatus]
 ) -> tuple[Health, str]:
-    """With parity, a joining leg does not count towards the quorum for dropping another."""
+    """Returns the health of a complete segment. A joining parity leg is not in the quorum yet."""
     joining = [extent for extent in segment.in_state(LegState.JOINING) if extent in own]
     if segment.parity is None or not joining:
         return Health.REDUNDANT, ""

@@ -150,7 +150,7 @@ _WORST_FIRST = (
 
 
 def _sort_key(context: PlanningContext, order: VolumeOrder) -> Callable[[Volume], str]:
-    """Keys are text, because they are part of the page token."""
+    """Returns the key function. Keys are text, because they are part of the page token."""
     match order:
         case VolumeOrder.NAME:
             return lambda _: ""

@@ -291,7 +291,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
         return volume
 
     def running_jobs(self, *kinds: JobKind, subject: str, node: str = "") -> list[Job]:
-        """With `node`, returns the jobs of that user of a shared volume instead."""
+        """Returns the subject's running jobs; with `node`, those of that shared volume's user."""
         return [
             job
             for job in self.records.jobs.values()

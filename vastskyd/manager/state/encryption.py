@@ -9,7 +9,7 @@ from vastskyd.model.units import SECTOR_BYTES
 
 
 def crypt_spec(volume: Volume) -> CryptSpec | None:
-    """A restore writes ciphertext, and the header with it."""
+    """Returns the dm-crypt settings; None during a restore, which writes header and ciphertext."""
     if not volume.key_id or volume.restoring:
         return None
     sector_bytes = volume.sector_bytes or SECTOR_BYTES

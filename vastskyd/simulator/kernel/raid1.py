@@ -29,8 +29,8 @@ class Raid1Array(FakeArray):
         self._turn = 0
 
     def fault(self, member: Member) -> bool:
-        """md keeps the last member in sync, but then accepts no more writes (drivers/md/raid1.c,
-        raid1_error)."""
+        """Returns whether the member was failed. md keeps the last member in sync, but then accepts
+        no more writes (drivers/md/raid1.c, raid1_error)."""
         if self.in_sync() == [member]:
             self.broken = True
             return False
@@ -181,7 +181,7 @@ class Raid1Array(FakeArray):
         self._poke()
 
     async def _await_earlier_writes(self) -> None:
-        """They may add to the bitmap, so a recovery waits for them (drivers/md/md.c,
+        """Waits for the writes in flight, which may add to the bitmap (drivers/md/md.c,
         md_sync_position)."""
         for grain in [grain for grain, count in self._writing.items() if count]:
             async with self._grain_lock(grain):

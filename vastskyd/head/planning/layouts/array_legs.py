@@ -232,6 +232,6 @@ def unused_legs(
 
 
 def _is_reachable(leg: ObservedLeg, observed: ObservedDevices) -> bool:
-    """A write-back leg on the head's own disk needs a connection, like any other."""
+    """Returns whether the leg has a live path. With write-back, a direct one does not count."""
     paths = observed.live_paths(leg.name.extent, leg.name.epoch)
     return any(path.name.network >= 0 or not observed.is_cached(leg) for path in paths)

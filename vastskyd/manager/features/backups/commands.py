@@ -163,7 +163,7 @@ def remove_target(context: PlanningContext, request: requests.RemoveBackupTarget
 
 
 def _target_for(context: PlanningContext, volume: Volume | None, name: str) -> BackupTarget:
-    """Without a name, returns the only target that the volume uses, or else the cluster's."""
+    """Returns the named target, or else the volume's only one, or else the cluster's."""
     if not name and volume is not None and len(volume.backups) == 1:
         name = volume.backups[0].target
     return find_target(context, name)
@@ -279,7 +279,7 @@ def _work(context: PlanningContext, operation: Operation, selector: str, target_
 
 
 def verify_backups(context: PlanningContext, request: requests.VerifyBackups) -> Job:
-    """A name selects the volume that has it now, and all that have backups under it."""
+    """Verifies the backups of the named volume, and of all that have backups under its name."""
     selector = backup_selector(request.volume, label=False)
     if request.repair and request.compare:
         raise InvalidError("a repair cannot include a comparison", hint="use one after the other")

@@ -49,7 +49,7 @@ def record_catalog(
 
 
 def checked_repositories(task: BackupTask, status: RunStatus) -> tuple[RepositoryStatus, ...]:
-    """For a head of release 0.4.0, takes the run's result as that of the task's volume."""
+    """Returns each repository's result. A head of 0.4.0 reports only that of the task's volume."""
     if status.repositories is not None or not task.volume:
         return status.repositories or ()
     damage = status.message if status.error_code == DamagedError.code else ""
@@ -83,7 +83,7 @@ def record_check(context: PlanningContext, task: BackupTask, status: RunStatus) 
 
 
 def _verified_s(context: PlanningContext, task: BackupTask, volume: VolumeId) -> float:
-    """A queued backup can be older than the verification, which has not read it."""
+    """Returns the time up to which backups are verified. It precedes any queued backup."""
     queued = backup_in_progress(context, volume, task.work.target)
     limit_s = math.inf if queued is None else queued.work.made_s - 1
     return min(context.records.jobs[task.id].started_s, limit_s)

@@ -28,7 +28,7 @@ _BEFORE_FIRST = " "  # a page token that sorts before all others
 async def list_backups(
     current: Callable[[], PlanningContext], peers: Peers, request: ListBackups
 ) -> VolumeBackupList:
-    """Always asks the same head, which keeps the page that it is reading."""
+    """Lists backups, always through the same head, which keeps the page that it is reading."""
     work = _work(current(), request)
     heads = usable_heads(current(), work.target)
     if not heads:

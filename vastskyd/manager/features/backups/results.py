@@ -209,7 +209,7 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
 
 
 def _is_maintenance_due(context: PlanningContext, plan: BackupPlan, work: Work) -> bool:
-    """A failed prune is repeated after a day, or at once after a manual backup."""
+    """Returns whether to prune. A failure is retried after a day, or after a manual backup."""
     if plan.prune_error and work.keep is None:
         return True
     every_s = RETRY_PRUNE_S if plan.prune_error else MAINTAIN_EVERY_S
@@ -224,7 +224,7 @@ def _found(context: PlanningContext, task: BackupTask, status: RunStatus) -> Non
 
 
 def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
-    """The job ends when the volume is detached (restores.py)."""
+    """Records the outcome. The job ends when the volume is detached (restores.py)."""
     outcome = f"restored from backup {_the_backup(status).name} on {task.work.target}"
     original = context.records.volumes.get(VolumeId(_the_backup(status).volume_id))
     if original is not None and any(plan.schedule for plan in original.backups):

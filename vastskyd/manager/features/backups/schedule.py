@@ -58,7 +58,7 @@ def start_due_backups(context: PlanningContext) -> None:
 
 
 def _is_readable(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
-    """A volume that no head can read now must not occupy a place in the queue."""
+    """Returns whether a head can read the volume now. Otherwise it must not occupy the queue."""
     if head:
         return context.node_status[head].online
     return volume.attachment is not None or RepairCheck(context).is_safe_to_attach(volume)

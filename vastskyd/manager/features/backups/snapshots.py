@@ -140,8 +140,8 @@ def _drop_bases(context: PlanningContext, volume: Volume) -> None:
 
 
 def _delete_unused(context: PlanningContext, volume: Volume) -> None:
-    """A device that is still mapped would block the pool's later steps, so it is kept until its
-    head has stopped the run."""
+    """Deletes unused backup snapshots. A device that is still mapped would block the pool's later
+    steps, so it is kept until its head has stopped the run."""
     pool, report = volume.pool, pool_report(context, volume)
     assert pool is not None  # noqa: S101 - it has the devices
     used = {plan.base for plan in volume.backups} | set(() if report is None else report.snapshots)

@@ -148,8 +148,8 @@ def repository_of(context: PlanningContext, task: BackupTask) -> tuple[str, str]
 
 
 def may_share_repository(context: PlanningContext, one: BackupTask, other: BackupTask) -> bool:
-    """A restore that is copying knows its repository by id, which any unknown name may stand
-    for."""
+    """Returns whether the tasks may use the same repository. A restore that is copying knows its
+    repository by id, which any unknown name may stand for."""
     target, volume = repository_of(context, one)
     other_target, other_volume = repository_of(context, other)
     is_copying = Operation.RESTORE in (one.work.operation, other.work.operation)

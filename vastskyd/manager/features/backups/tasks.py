@@ -265,7 +265,7 @@ def _lack_of_space(
 
 
 def _is_interrupted(context: PlanningContext, task: BackupTask, head: NodeId) -> bool:
-    """A run continues while only the head's vastskyd is down, so a task stays with its volume."""
+    """Returns whether the task has lost its head. A run survives an outage of only vastskyd."""
     report, volume = context.node_status[head].report, own_volume(context, task)
     if head not in context.records.nodes:
         return True

@@ -25,7 +25,7 @@ def new_ca(context: PlanningContext, store: str) -> KeyPair:
 
 
 def internal_pair(context: PlanningContext, ca: KeyPair) -> KeyPair:
-    """Its common name is the user name with which gateways log in to PostgreSQL."""
+    """Issues the gateways' certificate, whose common name is their PostgreSQL user name."""
     names = (OBJECTS_USER,)
     return context.certify(_order(context, OBJECTS_USER, _CA_LIFE_S, ca, names, is_client=True))
 

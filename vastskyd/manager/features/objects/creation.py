@@ -70,7 +70,7 @@ def create_store(context: PlanningContext, request: requests.CreateStore) -> Job
 
 
 def adopt_store(context: PlanningContext, request: requests.AdoptStore) -> Job:
-    """The volumes are never formatted, and the index is never initialized."""
+    """Creates a store from existing volumes, without formatting them or initializing the index."""
     _check_new(context, request.name, request.locations)
     sets = _numbered(request.sets)
     if bool(request.index) == bool(request.index_url):
@@ -87,7 +87,10 @@ def adopt_store(context: PlanningContext, request: requests.AdoptStore) -> Job:
     heads = store.index.standby
     firsts = _spread(context, heads, request.locations)
     if len(sets) < request.locations:
-        raise InvalidError(f"{request.locations} locations need as many sets")
+        raise InvalidError(
+            f"--locations {request.locations} needs at least {request.locations} sets",
+            hint="name each of the store's sets with --set, or lower --locations",
+        )
     for position, (number, text) in enumerate(sets):
         volume = _adopted(context, found[text].id, f"{store.name}-set-{number}")
         store = put_settings(context, store, last_set=number - 1)
@@ -185,7 +188,7 @@ def _new_index(context: PlanningContext, request: requests.CreateStore) -> Volum
 
 
 def _new_volume(context: PlanningContext, name: str, size_bytes: int, copies_min: int) -> Volume:
-    """The index is the only list of the objects, so it gets three copies if they fit."""
+    """Creates the index volume, with three copies if they fit: it is the only list of objects."""
 
     def create(copies: int) -> Volume:
         request = requests.CreateVolume(name=name, size_bytes=size_bytes, copies=copies)

@@ -68,8 +68,7 @@ def follow_stores(context: PlanningContext) -> None:
 
 
 def _record_index(context: PlanningContext, store: Store) -> Store:
-    """From now on, no head replaces a missing index with an empty one, and an adoption is
-    final."""
+    """Records that the index exists, so that no head recreates it, and an adoption is final."""
     if store.settings.new and is_configured(context, store.index):
         return put_settings(context, store, new=False)
     adopted = {each.volume for each in store.settings.adopted}
@@ -80,7 +79,7 @@ def _record_index(context: PlanningContext, store: Store) -> Store:
 
 
 def _admit_sets(context: PlanningContext, store: Store) -> None:
-    """A gateway on an unreachable head is not waited for: it answers 503 for an unknown set."""
+    """Admits a set once all reachable gateways know it. Others answer 503 for an unknown set."""
     for each in store.settings.sets:
         volume = context.records.volumes.get(each.volume)
         if not each.joining or volume is None or not is_configured(context, volume):

@@ -79,7 +79,7 @@ def store_view(context: PlanningContext, store: Store) -> views.StoreView:
 
 
 def _lost_sets_note(context: PlanningContext, store: Store) -> str:
-    """Not a problem in the cluster's status, because a forced removal accepts this loss."""
+    """Describes lost sets. This is only a note, because a forced removal accepts the loss."""
     report = service_report(context, store.index)
     lost = ", ".join(f"set {each}" for each in (report.lost_sets if report else ()))
     return lost and f"some objects have files in {lost}, which the store lacks"
@@ -169,7 +169,7 @@ def _spread_view(context: PlanningContext, store: Store) -> views.SpreadView | N
 
 
 def store_problems(context: PlanningContext) -> Iterator[views.Problem]:
-    """A store whose volumes are all detached was stopped on purpose."""
+    """Yields the stores' problems. One whose volumes are all detached was stopped on purpose."""
 
     def problem(kind: str, severity: Severity, volume: Volume, message: str) -> views.Problem:
         return views.Problem(

@@ -60,8 +60,9 @@ def restart_after_cache_loss(context: PlanningContext) -> None:
 def _has_lost_writes(
     context: PlanningContext, segment: Segment, statuses: dict[ExtentId, LegStatus]
 ) -> bool:
-    """An unreachable leg may still have all writes, so it is waited for until it is given up. A
-    broken one is not: its head never retries it while the set has another leg."""
+    """Returns whether no usable in-sync leg has kept its cache. An unreachable leg may still have
+    all writes, so it is waited for until it is given up. A broken one is not: its head never
+    retries it while the set has another leg."""
     legs = [statuses[extent] for extent in segment.in_sync() if extent in statuses]
     if not any(leg.cache_lost for leg in legs):
         return False

@@ -54,7 +54,7 @@ def continue_hand_over(context: PlanningContext, volume: Volume, old: Attachment
 
 
 def refuse_hand_over(context: PlanningContext, volume: Volume, users: str) -> None:
-    """The head keeps the volume, because one of its snapshots is open there, or its writes wait."""
+    """Fails the hand-over, because a snapshot is open on the head, or the volume's writes wait."""
     head = volume.moved_from or "its head"
     message = f"volume {volume.name} stays on {head}, where it is in use: {users}"
     _fail(context, volume, BusyError(message))

@@ -237,8 +237,8 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
 
 
 def _wait_for_source(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
-    """Only a fault of a clone's source is timed. Creating its pool and reading its mappings take
-    time in proportion to its size."""
+    """Times the attach only while the clone's source has a fault. Creating its pool and reading its
+    mappings take time in proportion to its size."""
     if cause := source_error(context, volume):
         _fail_late_attach(context, volume, attachment, cause.message, cause=cause)
         return

@@ -132,7 +132,7 @@ def end_use(context: PlanningContext, volume: Volume, use: Use) -> None:
 
 
 def _detach_unused(context: PlanningContext, volume: Volume, last: NodeId) -> None:
-    """The job of the last user ends with the attachment, so that the volume can then be deleted."""
+    """Detaches the volume. The last user's job waits for that, so that a deletion can follow."""
     for job in context.running_jobs(JobKind.DETACH, subject=volume.id, node=last):
         context.records.put(msgspec.structs.replace(job, node=""))
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):

@@ -128,7 +128,8 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
 
 
 def _reconnecting_legs(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
-    """A leg needs the manager to change its transport. If forced, the wait has a time limit."""
+    """Yields a reason to wait while legs need the only manager to change their transport. If
+    forced, the wait has a time limit."""
     if managers_of(context.records.the_cluster()) != (node.id,):
         return
     jobs = context.running_jobs(JobKind.MAINTAIN, subject=node.id) if plan.forced else []

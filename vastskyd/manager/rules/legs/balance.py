@@ -211,7 +211,7 @@ class _Round:
         return bool(moves) or has_marks(volume)
 
     def relocate(self, jobs: list[Job]) -> None:
-        """The jobs take turns to go first, because a round may not suffice for all."""
+        """Plans the jobs' moves. They take turns to go first: a round may not suffice for all."""
         if jobs:
             self._planner.start(_STEPS, Sweep())
             first = int(self._context.monotonic_s / ROUND_S) % len(jobs)
@@ -295,7 +295,7 @@ class _Round:
 
 
 def _has_conflicting_move(volume: Volume, segment: Segment) -> bool:
-    """A volume with parity copies one segment or journal at a time, like a layout change."""
+    """Returns whether the segment is being copied, or with parity any segment or journal."""
     parts = volume.active_segments() if volume.journals else (segment,)
     return any(each.change is not None or targets_of(each) for each in parts)
 

@@ -89,8 +89,8 @@ def _journal_of(volume: Volume, change: LayoutChange) -> Segment | None:
 
 
 def _has_sound_journal(context: PlanningContext, volume: Volume, change: LayoutChange) -> bool:
-    """Returns whether the new legs need no journal, or all its copies work and are recorded on
-    their disks. Without it the array could not be assembled again."""
+    """Returns whether all copies of the new legs' journal, if any, work and are recorded on their
+    disks. The array cannot be assembled again without its journal."""
     journal = _journal_of(volume, change)
     if journal is None:
         return True

@@ -136,7 +136,7 @@ def why_not_now(context: PlanningContext, volume: Volume, segment: Segment) -> s
 
 
 def _is_absent(context: PlanningContext, node: NodeId) -> bool:
-    """A restart of the host's daemon, or of the manager, is no reason to abandon a move."""
+    """Returns whether the host is in maintenance, or offline for longer than a daemon restart."""
     return context.records.nodes[node].maintenance is not None or is_down(context, node)
 
 

@@ -57,7 +57,7 @@ def begin_scrub(
     *,
     rewrite_parity: bool = False,
 ) -> Job:
-    """Only a user may ask for `rewrite_parity`: it makes wrong data look right."""
+    """Starts a scrub. Only a user may ask for `rewrite_parity`: it makes wrong data look right."""
     job = context.start_job(JobKind.SCRUB, volume.id, volume.name, total_bytes=_length(volume))
     scrub = Scrub(job=job.id, epoch=attachment.epoch, rewrite_parity=rewrite_parity)
     _order_scrub(context, volume, scrub)
@@ -236,7 +236,7 @@ def _record(context: PlanningContext, volume: Volume, scrub: Scrub, status: Scru
 def _report_parity(
     context: PlanningContext, volume: Volume, segment: Segment, status: ScrubStatus
 ) -> None:
-    """md counts the mismatched rows, but does not tell which leg is wrong."""
+    """Records events for parity mismatches. md counts them, but cannot name the wrong leg."""
     where = f"volume {volume.name}, segment {segment.index}"
     if status.repaired_bytes:
         message = f"{where}: {_rewritten(status.repaired_bytes)}"

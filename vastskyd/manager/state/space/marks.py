@@ -63,6 +63,6 @@ def keeps_spread(before: list[Location], after: list[Location]) -> bool:
 
 
 def _spread(locations: list[Location]) -> tuple[int, int, int]:
-    """A host without a rack counts as a rack of its own."""
+    """Counts the hosts, drives and racks. A host without a rack counts as a rack of its own."""
     racks = {(each.rack, "" if each.rack else each.node) for each in locations}
     return (*separation(locations), len(racks))

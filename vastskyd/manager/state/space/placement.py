@@ -449,8 +449,8 @@ class _Placer:
     def _choose_for_journal(
         self, length_bytes: int, others: list[Location], near: list[NodeId], load: Counter[DiskId]
     ) -> FreeSpace | None:
-        """Every write passes through the journal. So this prefers SSDs, then the segment's own
-        nodes, on which it depends anyway, and then the disk with the fewest journals."""
+        """Chooses a journal's disk. Every write passes through it, so this prefers SSDs, then the
+        segment's own nodes, on which it depends anyway, then the disk with the fewest journals."""
         taken, domain = {location.node for location in others}, self._policy.failure_domain
         for nodes, only_ssd in ((near, True), (self._with_ssd, True), (near, False)):
             some = [
