@@ -24,7 +24,7 @@ from tests.sim.stores import (
     until_state,
 )
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
@@ -154,7 +154,11 @@ REFUSED_CHANGES = [
 
 def test_requests_that_would_damage_a_store_are_refused() -> None:
     async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store())
+        job = await cluster.start_job(new_store())
+        part = next(each for each in cluster.state().jobs.values() if each.kind is JobKind.CREATE)
+        with pytest.raises(ConflictError, match="belongs to"):
+            await cluster.ask(requests.CancelJob(job=part.id))
+        assert (await cluster.job(job)).state is JobState.DONE
         assert (await store_view(cluster)).index.copies == 2
         await cluster.do(new_key())
         before = cluster.state().volumes

@@ -3,11 +3,7 @@
 from vastskyd.manager.features.backups.state import tasks_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_hosts, reported_hosts
-from vastskyd.model.api.requests import (
-    ChangeRequest,
-    SetManagers,
-    VerifyBackups,
-)
+from vastskyd.model.api.requests import ChangeRequest, SetManagers, VerifyBackups
 from vastskyd.model.cluster.backups import Operation
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import BusyError, ConflictError

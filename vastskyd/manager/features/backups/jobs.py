@@ -24,9 +24,7 @@ from vastskyd.manager.state.space.pool_growth import stall_note
 from vastskyd.model.cluster.backups import BackupTask, Operation
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.pools import PoolCondition
-from vastskyd.model.cluster.records import (
-    Role,
-)
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import CancelledError
 
 _ACTIVITIES = {

@@ -15,9 +15,7 @@ from vastskyd.manager.job_table import DELETE_REFUSAL
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType, Progress
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import (
-    Volume,
-)
+from vastskyd.model.cluster.records import Volume
 
 _STORED = "the store's settings are stored already; revert the change instead"
 
