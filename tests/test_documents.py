@@ -1,6 +1,7 @@
 """Everything that the manual refers to exists, and the README links to every page."""
 
 import re
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -160,3 +161,15 @@ def test_protocol_lists_every_method_between_hosts() -> None:
     }
     assert methods
     assert methods <= set(re.findall(r"`(\w+)`", "".join(rows)))
+
+
+def test_source_tree_is_in_the_order_of_the_import_layers() -> None:
+    contracts = tomllib.loads((TOP / "pyproject.toml").read_text())["tool"]["importlinter"]
+    layers = next(c["layers"] for c in contracts["contracts"] if "node" in c.get("layers", ()))
+    packages = [
+        {name for name in layer.split(" | ") if (TOP / "vastskyd" / name).is_dir()}
+        for layer in layers
+    ]
+    page = (TOP / "docs/internals/architecture.md").read_text()
+    cells = re.findall(r"^\| (`.+?) \|", page.split("| Package |")[1].split("\n\n")[0], re.M)
+    assert [set(re.findall(r"\w+", cell)) for cell in cells] == [*filter(None, packages)]
