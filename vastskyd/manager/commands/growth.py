@@ -9,7 +9,7 @@ from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import check_pool_created, check_pool_size, is_growing, is_thin
 from vastskyd.manager.state.space.capacity import rounded_size
 from vastskyd.manager.state.space.new_segments import check_thin_size, place_for
-from vastskyd.manager.state.support import hosts_without
+from vastskyd.manager.state.support import check_hosts, hosts_without
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created
 from vastskyd.model.api.requests import GrowVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -68,21 +68,14 @@ def _check(context: PlanningContext, volume: Volume, size_bytes: int) -> None:
             hint="specify a larger size, or +SIZE to add to the current one",
         )
     check_pool_size(volume, size_bytes - volume.header_bytes)
-    check_head_release(context, volume, "let it grow")
+    check_head_release(context, volume)
     if is_thin(volume):
         policy = placement_policy(context, volume.copies, volume.layout, key_id=volume.key_id)
         check_thin_size(size_bytes, policy)
 
 
-def check_head_release(context: PlanningContext, volume: Volume, what: str) -> None:
-    """Raises ConflictError if the volume's head runs an older release, which neither reports the
-    size of the volume's device nor changes the device online.
-    """
-    status = volume_status(context, volume)
-    if status is not None and status.condition is VolumeCondition.ACTIVE and not status.size_bytes:
-        assert volume.attachment is not None  # noqa: S101 - else no head would report it
-        raise ConflictError(
-            f"{volume.attachment.head}, where volume {volume.name} is attached, runs an older"
-            f" vastskyd, which cannot {what} while it is in use",
-            hint="upgrade vastskyd there first, or detach the volume",
-        )
+def check_head_release(context: PlanningContext, volume: Volume) -> None:
+    """Raises ConflictError if the volume's device is active on a head that cannot change it."""
+    on, status = volume.attachment, volume_status(context, volume)
+    if on is not None and status is not None and status.condition is VolumeCondition.ACTIVE:
+        check_hosts(context, Capability.DEVICE_CHANGES, [on.head])

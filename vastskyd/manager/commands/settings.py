@@ -59,7 +59,7 @@ def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> N
             f" {mount_point(volume.name)}",
             hint=f"remove its units: `vastskyctl volume serve {volume.name} --mount --no-units`",
         )
-    check_head_release(context, volume, "rename it")
+    check_head_release(context, volume)
     _change(context, volume, name=name)
     message = f"volume {volume.name} is now named {name}"
     context.event(Severity.INFO, "volume-renamed", volume.id, message)

@@ -107,6 +107,13 @@ class Capability(Enum):
         volumes=lambda volume: volume.pool,
         shown_by=lambda report: report.pools,
     )
+    DEVICE_CHANGES = Row(
+        "growing or renaming an attached volume",
+        "0.3.0",
+        roles=(Role.HEAD,),
+        shown_by=lambda report: bool(report.version),
+        hint="upgrade vastskyd there first, or detach the volume",
+    )
     ISCSI_EXPORTS = _export_row(Transport.ISCSI)
     NVME_EXPORTS = _export_row(Transport.NVME)
     SEVERAL_MANAGERS = Row(
