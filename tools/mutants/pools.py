@@ -52,7 +52,7 @@ MUTANTS = (
         "pool-given-to-older-host",
         "a host of release 0.3.0 gets an unzeroed pool",
         "vastskyd/model/state/capabilities.py",
-        ("report: report.unzeroed_pools", "report: report.pools"),
+        ("volume.pool and volume.pool.unzeroed", "False"),
         f"{_TESTS}::test_older_host_gets_no_unzeroed_pool",
     ),
 )
