@@ -39,6 +39,7 @@ from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices, knows_refusals
 from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     SERVING,
@@ -225,6 +226,8 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     for segment in required_segments(volume):  # a leg that is not waited for falls behind
         if _may_still_be_fenced(context, segment, fenced_legs(context, segment, attachment.epoch)):
             return
+    if not _is_kernel_cleared(context, volume, attachment):
+        return
     is_urgent = attachment.forced or attachment.fences is not None
     if not is_urgent and _has_restarting_host(context, volume):
         return
@@ -234,6 +237,26 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     volume = _settle_doubtful_legs(context, volume)
     fenced = msgspec.structs.replace(with_boot_id(context, attachment), fences=None)
     _with_state(context, volume, fenced, AttachmentState.ATTACHING)
+
+
+def _is_kernel_cleared(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
+    """Repeats the check of an attach request, which may have preceded the head's first report."""
+    jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
+    if (
+        on.mending
+        or on.fences
+        or has_devices(volume)
+        or not (jobs and needs_alignment_check(volume))
+    ):
+        return True
+    if context.node_status[on.head].report is None:
+        _fail_late_attach(context, volume, on, f"{on.head} has not reported yet")
+        return False
+    if not context.node_status[on.head].has(Capability.ALIGNMENT):
+        context.fail_job(jobs[0], unsupported(Capability.ALIGNMENT, [on.head]))
+        begin_detach(context, volume, on)
+        return False
+    return True
 
 
 def _wait_for_source(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
