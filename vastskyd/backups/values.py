@@ -6,6 +6,7 @@ from typing import Annotated, Final
 
 import msgspec
 
+from vastskyd.model.cluster.backups import Keep
 from vastskyd.model.record import Record
 from vastskyd.model.units import TIB
 
@@ -82,15 +83,9 @@ class Backup(Record):
         return f"{self.volume}@{self.label}"
 
 
-class Retention(Record):
+class Retention(Keep):
     """How many scheduled backups to keep: the last ones, and the last one of so many hours, days,
     weeks, months and years that have a backup. If all are 0, every backup is kept."""
 
-    last: int = 0
-    hourly: int = 0
-    daily: int = 0
-    weekly: int = 0
-    monthly: int = 0
-    yearly: int = 0
     lag_s: float = 0.0
     """The periods begin this much later."""
