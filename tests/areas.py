@@ -28,7 +28,7 @@ AREAS = {
         " /test_mixed_kernels_",
     ),
     "caches": Area(
-        "caches.py cache_views.py write_cache.py lost_writes.py connections.py leg_monitor.py",
+        "caches.py write_cache.py lost_writes.py connections.py leg_monitor.py",
         "kernel[md] kernel[disks] /test_write_back_",
     ),
     "parity": Area(
@@ -49,7 +49,7 @@ AREAS = {
         " /test_matrix_change_",
     ),
     "encryption": Area(
-        "crypt.py encryption.py luks.py key_files.py /keys.py /key.py",
+        "crypt.py encryption.py rules/creation.py luks.py key_files.py /keys.py /key.py",
         "kernel[thin] /test_at_rest_",
     ),
     "transports": Area(

@@ -8,12 +8,7 @@ clone can be used at once, and has every write when its own copies take over.
 import msgspec
 
 from vastskyd.manager.commands.settings import check_guest_sectors, check_volume
-from vastskyd.manager.commands.snapshots import (
-    check_space,
-    check_steps,
-    ensure_pool,
-    get_snapshot,
-)
+from vastskyd.manager.commands.snapshots import check_space, check_steps, ensure_pool, get_snapshot
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes
 from vastskyd.manager.rules.pools.clones import with_clone, with_clone_segments
 from vastskyd.manager.state.clones import check_copied
@@ -43,13 +38,7 @@ from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check
 from vastskyd.model.cluster.pools import CLONES_MAX, Pool
-from vastskyd.model.cluster.records import (
-    DEFAULT_LAYOUT,
-    Role,
-    Severity,
-    Volume,
-    VolumeState,
-)
+from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Role, Severity, Volume, VolumeState
 from vastskyd.model.cluster.volume_settings import INHERITED, values_of
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import volume_name

@@ -29,13 +29,7 @@ from vastskyd.model.api.requests import (
     SetSnapshotSchedule,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.pools import (
-    SNAPSHOTS_MAX,
-    Pool,
-    Snapshot,
-    SnapshotSchedule,
-    StepKind,
-)
+from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, Snapshot, SnapshotSchedule, StepKind
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import (
     BusyError,

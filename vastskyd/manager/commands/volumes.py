@@ -10,12 +10,7 @@ from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.settings import check_volume
 from vastskyd.manager.commands.transports import check_head
-from vastskyd.manager.commands.uses import (
-    add_user,
-    move_head,
-    not_shared,
-    remove_users,
-)
+from vastskyd.manager.commands.uses import add_user, move_head, not_shared, remove_users
 from vastskyd.manager.rules.attachment.attach import attach_on, detach, is_interrupted, next_standby
 from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
@@ -61,11 +56,7 @@ from vastskyd.model.cluster.records import (
     Severity,
     Volume,
 )
-from vastskyd.model.errors import (
-    BusyError,
-    ConflictError,
-    UnreachableError,
-)
+from vastskyd.model.errors import BusyError, ConflictError, UnreachableError
 from vastskyd.model.ids import NodeId, volume_name
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import SECTOR_BYTES

@@ -4,10 +4,7 @@ import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
-from vastskyd.manager.derived.fault_tolerance import (
-    needed_legs,
-    tolerated_failures,
-)
+from vastskyd.manager.derived.fault_tolerance import needed_legs, tolerated_failures
 from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.uses import user_views

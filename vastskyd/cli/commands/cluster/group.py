@@ -194,7 +194,7 @@ def set_(
 
 def _warn_without_space(client: "Client") -> None:
     """Prints a note if no volume can be created under the new rule, as with a single host."""
-    from vastskyd.manager.state.capacity import VOLUME_MIN_BYTES  # noqa: PLC0415 - slow to load
+    from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES  # noqa: PLC0415 - slow
 
     with suppress(VastskyError):  # the change itself has succeeded
         found = client.ask(requests.ExplainPlacement(size_bytes=VOLUME_MIN_BYTES), views.Placement)

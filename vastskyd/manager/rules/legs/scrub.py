@@ -15,13 +15,7 @@ from vastskyd.manager.state.leg_status import active_legs
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import (
-    Attachment,
-    AttachmentState,
-    Segment,
-    Severity,
-    Volume,
-)
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Severity, Volume
 from vastskyd.model.cluster.scrubs import Scrub, ScrubResult
 from vastskyd.model.errors import (
     CancelledError,

@@ -9,15 +9,8 @@ sector size that the manager sends (model/state/desired_state.py, Endpoint).
 from collections.abc import Iterable
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.space.placement import (
-    PlacedSegment,
-)
-from vastskyd.model.cluster.records import (
-    Disk,
-    DiskState,
-    Transport,
-    Volume,
-)
+from vastskyd.manager.state.space.placement import PlacedSegment
+from vastskyd.model.cluster.records import Disk, DiskState, Transport, Volume
 from vastskyd.model.units import SECTOR_BYTES
 
 
