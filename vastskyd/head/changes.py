@@ -10,7 +10,8 @@ from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangedRange, ChangeList, VolumeView
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.device_names import PoolName
-from vastskyd.model.errors import BusyError, NotFoundError
+from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
+from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.ports.thin_pools import ThinPools
 
 # Each comparison is a long kernel call, and any user may request one.
@@ -31,6 +32,20 @@ class _Question(NamedTuple):
 
 
 _Ranges = dict[str, ChangedRange]  # by their ends, which are the page keys, in order
+
+
+def tracked_device(volumes: tuple[VolumeSpec, ...], view: VolumeView) -> tuple[PoolName, int]:
+    """Returns the volume's pool and thin device id. Raises ConflictError if it has none here."""
+    spec = next((each for each in volumes if each.id == view.id and each.exposed), None)
+    if spec is None:
+        where = f"run this on {view.head}, where it is attached" if view.head else "attach it first"
+        raise ConflictError(f"volume {view.name} is not attached to this host", hint=where)
+    if spec.pool is None or not spec.pool.mapped:
+        raise ConflictError(
+            f"volume {view.name} has no snapshots, so its changes are not tracked",
+            hint=f"create one: `vastskyctl snapshot create {view.name}`",
+        )
+    return PoolName(spec.id, spec.epoch), spec.pool.device
 
 
 class Changes:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Container, Mapping
 
 import msgspec
 
-from vastskyd.head.changes import Changes
+from vastskyd.head.changes import Changes, tracked_device
 from vastskyd.head.connections import Connections
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.leg_monitor import LegMonitor
@@ -45,8 +45,8 @@ from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.device_names import LegName, PoolName
-from vastskyd.model.errors import BusyError, ConflictError, LateError, NotFoundError, VastskyError
+from vastskyd.model.device_names import LegName
+from vastskyd.model.errors import BusyError, LateError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import HostInventory
@@ -55,7 +55,6 @@ from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import (
     ALIGNMENT_CHECK,
     HeadReportedState,
-    VolumeCondition,
     VolumeStatus,
 )
 from vastskyd.ports.host import Clock, Kernel
@@ -238,7 +237,7 @@ class HeadRole:
         decided = min([revision, *(act.revision for act in busy.values())])
         report = self._report(desired, statuses)
         foreign = observed.stale_devices or not plans.keys() >= set(observed.volume_ids())
-        if self._rests and not foreign and all(_is_done(plan) for plan in plans.values()):
+        if self._rests and not foreign and all(plan.is_done for plan in plans.values()):
             self._settled = _Settled(desired, observed, report)
         return report, decided
 
@@ -346,21 +345,8 @@ class HeadRole:
         `view` supplies its snapshots' device ids.
         """
         volumes = () if self._desired is None else self._desired.volumes
-        spec = next((each for each in volumes if each.id == view.id and each.exposed), None)
-        if spec is None:
-            where = (
-                (f"run this on {view.head}, where it is attached")
-                if view.head
-                else "attach it first"
-            )
-            raise ConflictError(f"volume {view.name} is not attached to this host", hint=where)
-        if spec.pool is None or not spec.pool.mapped:
-            raise ConflictError(
-                f"volume {view.name} has no snapshots, so its changes are not tracked",
-                hint=f"create one: `vastskyctl snapshot create {view.name}`",
-            )
-        name = PoolName(spec.id, spec.epoch)
-        return await self._changes.page(name, spec.pool.device, view, request)
+        pool, device = tracked_device(volumes, view)
+        return await self._changes.page(pool, device, view, request)
 
     def _forget(self, desired: HeadDesiredState) -> None:
         """Drops the state of volumes that have left this head."""
@@ -596,9 +582,3 @@ def _exposes(action: DeviceAction) -> bool:
     if isinstance(action, MapCrypt):
         return action.table.writable  # else it is a snapshot's
     return isinstance(action, MapVolume | MapThinVolume)
-
-
-def _is_done(plan: Plan) -> bool:
-    return not plan.actions and (
-        plan.status is None or plan.status.condition is VolumeCondition.ACTIVE
-    )

@@ -67,6 +67,12 @@ class Plan(msgspec.Struct, frozen=True):
     actions: tuple[Action, ...]
     status: VolumeStatus | None
 
+    @property
+    def is_done(self) -> bool:
+        return not self.actions and (
+            self.status is None or self.status.condition is VolumeCondition.ACTIVE
+        )
+
     def explained(self, error: VastskyError) -> "Plan":
         """Returns the plan with the error in its status."""
         if self.status is None:
