@@ -220,3 +220,18 @@ class Placement(Record):
     """The space that the volume would occupy, including journals; 0 if it does not fit."""
     tolerated_failures: int | None = None
     """How many storage hosts could fail without loss of data; none if the volume does not fit."""
+
+
+class RebalancePlan(Record):
+    """An estimate of what rebalancing would move."""
+
+    legs: int
+    """The number of legs that would move."""
+    copied_bytes: int
+    """How much would be copied. With parity, that is a leg's whole segment."""
+    complete: bool
+    """False if the cluster is too large to examine at once, so that more may move."""
+    notes: tuple[str, ...]
+    """The volumes and hosts that were left out, and why, as sentences."""
+    message: str
+    """The estimate as a sentence."""
