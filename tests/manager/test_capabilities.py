@@ -5,16 +5,26 @@ from msgspec.structs import replace
 
 from tests.manager.reconcile_fixtures import OTHER, new_context, statuses_of, two_heads, volume_of
 from tests.sim.fixtures.releases import LEVELS, as_release
+from vastskyd.manager.commands.copies import check_layout
 from vastskyd.manager.commands.managers import note_managers
-from vastskyd.manager.commands.settings import set_for_guest, set_labels, set_standby
-from vastskyd.manager.commands.volumes import attach_volume
+from vastskyd.manager.commands.placement import rebalance
+from vastskyd.manager.commands.service_checks import check_service_heads
+from vastskyd.manager.commands.settings import (
+    set_for_guest,
+    set_labels,
+    set_standby,
+    set_volume_cache,
+)
+from vastskyd.manager.commands.volumes import attach_volume, failover_volume
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState
-from vastskyd.model.cluster.records import CacheMode
+from vastskyd.model.cluster.records import CacheMode, Layout
+from vastskyd.model.cluster.serving import Mount, Serving
 from vastskyd.model.errors import ConflictError, UnreachableError
+from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.levels import ADDED_JOB_KINDS
 from vastskyd.model.protocol.manager_requests import NoteManagers
 from vastskyd.model.state.capabilities import RELEASE_REPORT, Capability, missing_from
@@ -94,6 +104,7 @@ def test_a_failed_attach_names_what_the_head_lacks(feature: str, has_reported: b
     job = context.records.jobs[job.id]
     assert job.state is JobState.FAILED
     assert feature in job.message
+    assert job.error_code == UnreachableError.code
     assert ("upgrade vastskyd" in job.hint) is has_reported
 
 
@@ -108,11 +119,41 @@ def test_only_release_0_3_ends_a_change_of_managers_early(release: str) -> None:
     assert (context.records.jobs[job.id].state is JobState.RUNNING) is (release != "0.3.0")
 
 
-@pytest.mark.parametrize(("online", "error"), [(True, ConflictError), (False, UnreachableError)])
-def test_an_unreported_manager_blocks_only_where_it_is_named(online: bool, error: type) -> None:
-    context = with_volume()
+def with_unreported_manager(online: bool, **settings: object) -> PlanningContext:
+    context = with_volume(**settings)
+    for node in context.records.nodes.keys() - {OTHER}:
+        context.node_status[node] = context.node_status[node].with_report(report_of("0.4.0"))
     context.records.put(replace(context.records.the_cluster(), managers=(OTHER,)))
     context.node_status[OTHER] = replace(context.node_status[OTHER], online=online)
+    return context
+
+
+@pytest.mark.parametrize("online", [False, True])
+def test_an_unreported_host_causes_the_released_errors(online: bool) -> None:
+    context = with_unreported_manager(online, standby=(OTHER,))
     check_cluster(context, Capability.BACKUPS)
-    with pytest.raises(error, match="has not reported its features"):
-        check_cluster(context, Capability.BACKUPS, also=all_managers(context))
+    with pytest.raises(ConflictError, match="has not reported its features"):
+        set_volume_cache(context, requests.SetVolumeCache(volume="v", cache=CacheMode.WRITE_BACK))
+    with pytest.raises(UnreachableError, match="has not reported its features"):
+        rebalance(context, requests.Rebalance())
+    with pytest.raises(ConflictError if online else UnreachableError, match="has not reported"):
+        check_layout(context, Layout.RAID5)
+
+
+def test_a_served_mount_waits_only_for_managers_that_are_online() -> None:
+    serving = Serving(initiators=(), user="", secret="", mount=Mount())
+    volume = volume_of(with_volume(serving=serving))
+    check_service_heads(with_unreported_manager(online=False), volume)
+    with pytest.raises(ConflictError, match="has not reported its features"):
+        check_service_heads(with_unreported_manager(online=True), volume)
+
+
+@pytest.mark.parametrize("head", [None, OTHER])
+def test_a_linear_volume_fails_over_only_to_a_known_kernel(head: NodeId | None) -> None:
+    context = new_context(two_heads(1), statuses_of(1))
+    context.records.put(replace(volume_of(context), layout=Layout.LINEAR, standby=(OTHER,)))
+    request = requests.FailoverVolume(volume="v", head=head)
+    with pytest.raises(ConflictError, match="has not reported" if head else "no standby head"):
+        failover_volume(context, request)
+    other_runs(context, "0.4.0")
+    assert failover_volume(context, request).state is JobState.RUNNING

@@ -42,7 +42,7 @@ from vastskyd.model.cluster.records import (
     Segment,
     Volume,
 )
-from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError
+from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, UnreachableError
 from vastskyd.model.state.capabilities import FOR_LAYOUT, Capability
 from vastskyd.model.units import format_size
 
@@ -182,6 +182,7 @@ def _check_hosts(context: PlanningContext, volume: Volume) -> None:
     heads = [] if volume.attachment is None else [volume.attachment.head]
     legs = (leg for segment in volume.all_segments() for leg in segment.all_legs())
     hosts = sorted({node for leg in legs if (node := context.node_of(leg.extent))})
+    check_reported(context, heads, UnreachableError)
     check_hosts(context, Capability.PARITY, (*heads, *reported_hosts(context, hosts)))
     check_hosts(context, Capability.RAID456, heads)
 
@@ -191,7 +192,7 @@ def check_layout(context: PlanningContext, layout: Layout) -> None:
     if capability := FOR_LAYOUT.get(layout):
         check_cluster(context, capability)
     if capability is Capability.PARITY and not is_in_use(context, capability):
-        check_reported(context, all_managers(context))
+        check_reported(context, all_managers(context), UnreachableError)
 
 
 def _space_hint(context: PlanningContext) -> str:

@@ -18,7 +18,7 @@ from vastskyd.model.api.requests import (
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.errors import ConflictError, NoSpaceError
+from vastskyd.model.errors import ConflictError, NoSpaceError, UnreachableError
 from vastskyd.model.ids import class_name
 from vastskyd.model.state.capabilities import Capability
 
@@ -118,4 +118,4 @@ def _check_job_managers(context: PlanningContext, what: str) -> None:
     """Checks that the managers can load these jobs. For the first one, all must have reported."""
     check_cluster(context, Capability.PLACEMENT, what)
     if not any(job.kind in MOVING_JOBS for job in context.records.jobs.values()):
-        check_reported(context, all_managers(context))
+        check_reported(context, all_managers(context), UnreachableError)

@@ -5,7 +5,7 @@ import ipaddress
 from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import check_cluster, check_hosts
+from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
@@ -23,7 +23,8 @@ def check_service_heads(context: PlanningContext, volume: Volume) -> None:
         return
     for head in _online_heads(context, volume):
         check_service_head(context, head, volume)
-    check_cluster(context, Capability.MOUNTS)
+    online = (node for node in all_managers(context) if context.node_status[node].online)
+    check_cluster(context, Capability.MOUNTS, also=online)
 
 
 def _online_heads(context: PlanningContext, volume: Volume) -> list[NodeId]:

@@ -25,7 +25,7 @@ from vastskyd.manager.state.services import how_to_detach
 from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, check_guest_size, rounded_size
 from vastskyd.manager.state.space.geometry import wanted_geometry
 from vastskyd.manager.state.space.new_segments import place_new, place_widest
-from vastskyd.manager.state.support import check_cluster, check_heads
+from vastskyd.manager.state.support import check_cluster, check_heads, check_reported
 from vastskyd.manager.state.uses import live_uses, with_first_use
 from vastskyd.manager.state.volumes import (
     add_volume,
@@ -46,7 +46,7 @@ from vastskyd.model.api.requests import (
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.labels import changed_labels
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check
 from vastskyd.model.cluster.records import (
     VOLUME_FIELDS,
     Attachment,
@@ -197,6 +197,8 @@ def failover_volume(context: PlanningContext, request: FailoverVolume) -> Job:
         )
     head = context.records.node(target)
     check_attachable(context, head, volume)
+    if needs_alignment_check(volume):
+        check_reported(context, [head.id])
     return attach_on(context, volume, head.id, "by an administrator's failover")
 
 

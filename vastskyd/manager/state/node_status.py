@@ -122,6 +122,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
     def can_serve(self, volume: Volume) -> bool:
         """Returns whether a head with this status can use the volume and run its services."""
         serving = volume.serving
+        if self.report is None and needs_alignment_check(volume):
+            return False
         if not self.has_key_of(volume) or self.lacks_for(volume, Role.HEAD):
             return False
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):

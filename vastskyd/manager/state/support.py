@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.cluster.records import Role, Volume
-from vastskyd.model.errors import ConflictError, UnreachableError
+from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import Capability, Scope
 
@@ -60,17 +60,20 @@ def check_hosts(
     check_reported(context, lacking)
 
 
-def check_reported(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
-    """Raises an error if this manager has no report from one of the nodes."""
+def check_reported(
+    context: PlanningContext, nodes: Iterable[NodeId], error: type[VastskyError] = ConflictError
+) -> None:
+    """Raises `error` if this manager has no report from one of the nodes. Released requests differ
+    in its class, which determines their exit code."""
     for node in nodes:
         status = context.node_status[node]
         if status.report is None and status.online:
-            raise ConflictError(
+            raise error(
                 f"{node} is connected, but has not reported its features yet",
                 hint="try again; if the error persists, run `vastskyctl status --local` there",
             )
         if status.report is None:
-            raise UnreachableError(
+            raise error(
                 f"{node} is unreachable, and has not reported its features",
                 hint=unreachable_hint(node),
             )

@@ -26,7 +26,7 @@ from vastskyd.manager.features.backups.times import DAY_S, find_zone, first_time
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.manager.state.support import all_managers, check_cluster, check_reported
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.backup_access import check_access
@@ -94,7 +94,8 @@ def add_target(context: PlanningContext, request: requests.AddBackupTarget) -> J
     if name in opening or len(opening) >= _OPENING_MAX:
         raise BusyError(f"backup target {', '.join(opening)} is being added", hint=_WAIT)
     if not targets:
-        check_cluster(context, Capability.BACKUPS, also=all_managers(context))
+        check_cluster(context, Capability.BACKUPS)
+        check_reported(context, all_managers(context), UnreachableError)
     # A new catalog in a known folder would be on the disk of a head that has not mounted it.
     known = targets[name].access.url if name in targets else ""
     existing = known.startswith("/") and _normalized(known) == _normalized(access.url)

@@ -209,7 +209,8 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
         lacking = lacking if head.has(Capability.MOUNTS) else Capability.MOUNTS
     if lacking:
         why = f"{attachment.head} has not reported that it supports {lacking.row.label}"
-        cause = None if head.report is None else unsupported(lacking, [attachment.head])
+        refusal = unsupported(lacking, [attachment.head])
+        cause = UnreachableError(refusal.message, hint=refusal.hint) if head.report else None
         _fail_late_attach(context, volume, attachment, cause.message if cause else why, cause=cause)
         return
     if attachment.forced:
