@@ -1,15 +1,17 @@
 """Tests arrays with a bad block log, as older releases made them. Only real kernels have one."""
 
 import asyncio
+import os
 from pathlib import Path
 
 import pytest
 
 from tests.contract.lab_world import aside
-from tests.contract.md_fixtures import BLOCK, FAR, MIB, OTHER, SIZE, UUID, Stack
+from tests.contract.md_fixtures import BLOCK, FAR, LEG_SIZE, MIB, NAME, OTHER, SIZE, UUID, Stack
 from tests.contract.world import World
 from vastskyd.kernel.md import mdadm
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
+from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.md import MemberState
 
 WHOLE = [MemberState.IN_SYNC] * 2
@@ -154,3 +156,39 @@ async def test_leg_with_a_bad_block_is_used_if_the_other_is_older(
     await stack.assemble(0, 1)
     assert await stack.states() == [None, MemberState.IN_SYNC]
     assert await stack.world.read(stack.array, MIB, 4096) == OTHER
+
+
+async def test_an_unreadable_source_breaks_the_array_only_if_it_says_so(stack: Stack) -> None:
+    """Since Linux 7.0, the rebuild breaks the array and fails the new leg."""
+    world, md, name = stack.world, stack.world.kernel.md, stack.name(9)
+    good, bad = await world.make_legs(2, LEG_SIZE)
+    start = MD_DATA_OFFSET_BYTES + FAR
+    end = start + len(BLOCK)
+    parts = (
+        LinearTarget(good, 0, start),
+        LinearTarget(bad, 0, len(BLOCK)),
+        LinearTarget(good, end, LEG_SIZE - end),
+    )
+    source = await world.kernel.dm.ensure_linear(
+        name.dm_name(), name.dm_uuid(), parts, public=False
+    )
+    stack.array = await md.create(UUID, NAME, (source,), 2, SIZE)
+    await md.make_writable(stack.array)
+    await stack.add_legs(1)
+    await world.fail_path(bad)
+    count = "dmesg | grep -c 'unrecoverable I/O read error' || true"
+    before = await aside(count)
+    await md.add(stack.array, stack.legs[0], fresh=True)
+    async with asyncio.timeout(60):
+        while await aside(count) == before:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+        try:
+            await world.write(stack.array, 0, BLOCK)
+        except OSError:
+            is_broken = True
+        else:
+            is_broken = False
+        while not (shown := await stack.shown()) or shown.refuses_writes != is_broken:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    assert not is_broken or await stack.states() == [MemberState.FAULTY]
+    assert is_broken or not os.uname().release.startswith("7.3.")

@@ -23,6 +23,8 @@ from vastskyd.ports.transport import LegPath
 # A second I/O error within this time, over a new connection, is blamed on the disk.
 _STRIKE_MEMORY_S = 60.0
 _TRY_AGAIN_S = 5.0
+# Longer than md's safe_mode_delay, after which an array shows that it refuses writes.
+_VERDICT_S = 7.0
 # Enough for a slow host to assemble a segment without a broken leg, if the others suffice.
 _ASSEMBLY_S = 30.0
 # For legs on hosts in maintenance, which are expected to be switched off.
@@ -44,7 +46,7 @@ class _Watched:
     were aborted. `refused`: md has just failed the leg although it has a path, so its disk returned
     an error. That error is remembered from `refused_s` until the leg has been in sync again for a
     while. `write_back` is the mode that was requested for its path, and `has_failed` says that a
-    request has failed in that mode.
+    request has failed in that mode. `aborted`: md failed it during a rebuild from a single leg.
     """
 
     since_s: float | None = None
@@ -59,6 +61,7 @@ class _Watched:
     whole_s: float | None = None
     write_back: bool = False
     has_failed: bool = False
+    aborted: bool = False
 
 
 class Watching(msgspec.Struct, frozen=True):
@@ -150,7 +153,11 @@ class LegMonitor:
                 revive.append(leg.name)
             cut += self._update(watched, leg, paths, now_s)
             _follow_refusals(watched, leg, observed, now_s)
-            if watched.broken:
+            array = observed.arrays.get((leg.name.volume, leg.name.segment))
+            if watched.aborted and array is not None and array.refuses_writes:
+                why = "the source of its rebuild has an unreadable sector"
+                failures[extent] = LegFailure(False, why, source_unreadable=True)
+            elif watched.broken:
                 # An indispensable leg never counts as broken, only as unreachable.
                 why = "its server returns I/O errors"
                 failures[extent] = LegFailure(extent not in last, why)
@@ -238,19 +245,24 @@ def _follow_refusals(
     """Counts how often md failed a leg that has a path.
 
     The second time, its disk counts as broken: otherwise the leg would be resynced for ever, each
-    time up to the unwritable sector.
+    time up to the unwritable sector. md also fails a leg whose only source cannot be read, so the
+    array gets time to show that.
     """
     array = observed.array_with(leg)
     state = None if array is None else member_state(array, leg)
     refused = state is MemberState.FAULTY and leg.queues_io and observed.works(leg)
-    if refused and not watched.refused:
-        watched.broken = watched.broken or watched.refused_s is not None
-        watched.refused_s = now_s
+    if array is not None and refused and not watched.refused:
+        sources = list(array.members.values()).count(MemberState.IN_SYNC)
+        watched.aborted = watched.whole_s is None and sources == 1
+        if watched.refused_s is None:
+            watched.refused_s = now_s
+        elif not watched.aborted or now_s - watched.refused_s >= _VERDICT_S:
+            watched.broken = True
     watched.refused = refused
     if state is not MemberState.IN_SYNC:
         watched.whole_s = None
     elif watched.whole_s is None:
-        watched.whole_s = now_s
+        watched.whole_s, watched.aborted = now_s, False
     elif now_s - watched.whole_s >= _STRIKE_MEMORY_S:
         watched.refused_s = None
 

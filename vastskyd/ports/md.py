@@ -23,7 +23,8 @@ class MdArray(msgspec.Struct, frozen=True):
     `sync_action` is the sysfs value; unless it is idle, `sync_done_bytes` of `sync_total_bytes` are
     done. `writes_held`: some process has called hold_writes. `slow_bitmap`: see renew_bitmap.
     `write_mostly` lists the members that are read only as a last resort. `quick` lists the
-    non-rotational members, which may serve all reads.
+    non-rotational members, which may serve all reads. `refuses_writes`: the last in-sync member of
+    a raid1 had an error. md shows that only once the array is clean, a few seconds later.
 
     `level` is 1, 5 or 6. A parity array's `journal` is the kernel name of its journal device, which
     is not among `members`. `broken`: md has failed the journal or too many members, and fails I/O.
@@ -48,6 +49,7 @@ class MdArray(msgspec.Struct, frozen=True):
     journal: str = ""
     broken: bool = False
     paused: bool = False
+    refuses_writes: bool = False
 
 
 class ParityGeometry(msgspec.Struct, frozen=True):

@@ -192,14 +192,20 @@ def _run_segments(draft: Draft, segments: list[ObservedSegment]) -> dict[int, Ta
 def _with_failure(
     status: VolumeStatus, spec: VolumeSpec, segments: list[ObservedSegment]
 ) -> VolumeStatus:
-    """Returns the status as failed if md has given up one of the volume's parity arrays."""
-    broken = [each.spec.index for each in segments if each.array is not None and each.array.broken]
+    """Returns the status as failed if md has given up one of the volume's arrays."""
+    broken = [
+        f"segment {each.spec.index} returns I/O errors: its journal or too many legs have failed"
+        if each.array.broken
+        else f"segment {each.spec.index} refuses writes: its last in-sync leg had an I/O error"
+        for each in segments
+        if each.array is not None and (each.array.broken or each.array.refuses_writes)
+    ]
     if not broken:
         return status
     return msgspec.structs.replace(
         status,
         condition=VolumeCondition.FAILED,
-        message=f"segment {broken[0]} returns I/O errors: its journal or too many legs have failed",
+        message=broken[0],
         error_code=DeviceError.code,
         hint=f"run `vastskyctl volume detach {spec.name}`, and attach it again",
     )

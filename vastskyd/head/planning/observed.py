@@ -301,6 +301,7 @@ class LegFailure(msgspec.Struct, frozen=True):
     broken: bool
     message: str
     cache_lost: bool = False
+    source_unreadable: bool = False
 
 
 def needed_members(array: MdArray) -> int:

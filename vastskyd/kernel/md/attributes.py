@@ -81,6 +81,7 @@ def array(kernel_name: str) -> MdArray | None:
         return _with_parity(found, kernel_name, journal)
     return msgspec.structs.replace(
         found,
+        refuses_writes=state == "broken",
         writes_held=_held_sectors(kernel_name) != (0, 0),
         slow_bitmap=not bitmap.is_coarse(directory(kernel_name)),
         write_mostly=frozenset(name for name in ours if _is_write_mostly(kernel_name, name)),

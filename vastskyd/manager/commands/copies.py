@@ -12,6 +12,7 @@ from vastskyd.manager.rules.copy_changes import (
 )
 from vastskyd.manager.rules.layout_changes import begin_change, new_legs_fit
 from vastskyd.manager.rules.releases import check_reported, older_release
+from vastskyd.manager.rules.unreadable_sources import resume_rebuilds
 from vastskyd.manager.rules.widening import widest
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.alignment import check_alignment, copy_obstacle
@@ -88,11 +89,13 @@ def _change(
     so that a lack of space is reported at once.
     """
     _check(context, volume, copies, layout)
+    resumes = any(segment.unreadable for segment in volume.active_segments())
+    volume = resume_rebuilds(context, volume)
     running = context.running_jobs(JobKind.CHANGE, subject=volume.id)
     if (copies, layout) == (volume.copies, volume.layout):
         volume = msgspec.structs.replace(volume, auto_legs=auto_legs)
         context.records.put(volume)
-        return running[0] if running else _confirm(context, volume)
+        return running[0] if running else _confirm(context, volume, resumes=resumes)
     changed = with_geometry(volume, copies, layout, auto_legs=auto_legs)
     if any(each.layout for each in changed.segments) and (why := copy_obstacle(context, volume)):
         raise ConflictError(why, hint="detach it first, or attach it on another head")
@@ -112,7 +115,7 @@ def _change(
     return start_change(context, volume, context.records.volumes[volume.id])
 
 
-def _confirm(context: PlanningContext, volume: Volume) -> Job:
+def _confirm(context: PlanningContext, volume: Volume, *, resumes: bool) -> Job:
     """Returns the job of a request for the volume's own geometry. With parity, segments may still
     differ: after a rebuild of the records, or if they were added while a host was down."""
     if volume.journals and any(segment.layout for segment in volume.segments):
@@ -120,6 +123,7 @@ def _confirm(context: PlanningContext, volume: Volume) -> Job:
         return context.start_job(JobKind.CHANGE, volume.id, volume.name, total_bytes=total_bytes)
     job = context.start_job(JobKind.CHANGE, volume.id, volume.name)
     later = ", and gets more when storage hosts are added" if volume.auto_legs else ""
+    later += "; its suspended rebuild resumes" if resumes else ""
     context.end_job(job, f"volume {volume.name} has {described(volume)} already{later}")
     return context.records.jobs[job.id]
 

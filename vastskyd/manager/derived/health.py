@@ -7,6 +7,7 @@ from vastskyd.manager.rules import detached_repair
 from vastskyd.manager.rules.disk_health import disk_warnings
 from vastskyd.manager.rules.redundancy import is_lost
 from vastskyd.manager.rules.scrub import undecided
+from vastskyd.manager.rules.unreadable_sources import suspension_note
 from vastskyd.manager.state import sector_sizes
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.clones import has_clones, is_pending, source_of
@@ -174,6 +175,8 @@ def _segment_health(
         if len(good) < volume.copies_of(segment):
             return _lacking_legs(context, volume, segment)
         return _complete_health(context, volume, segment, own)
+    if segment.unreadable:
+        return Health.DEGRADED, suspension_note(context, volume, segment)
     filling = [
         e for e in missing if e in statuses and statuses[e].condition is LegCondition.RECOVERING
     ]

@@ -129,6 +129,8 @@ class RepairCheck:
             return False  # an unwritten segment gets new legs without a head
         if volume.unclean:
             return True
+        if segment.unreadable:
+            return False
         in_sync = segment.in_sync()
         if len(in_sync) > volume.copies_of(segment) and all(
             reachable(self.context, each) for each in in_sync

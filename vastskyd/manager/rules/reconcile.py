@@ -38,6 +38,7 @@ from vastskyd.manager.rules.shares import attach_new_service, follow_shares
 from vastskyd.manager.rules.snapshot_schedule import make_due_snapshots
 from vastskyd.manager.rules.stores import follow_stores
 from vastskyd.manager.rules.transport_changes import change_transports
+from vastskyd.manager.rules.unreadable_sources import suspend_failed_rebuilds
 from vastskyd.manager.rules.uses import follow_shared_attach_jobs, follow_uses
 from vastskyd.manager.rules.widening import widen_volumes
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
@@ -183,6 +184,7 @@ _RULES: tuple[Callable[[PlanningContext], None], ...] = (
     finish_restores,
     follow_caches,
     restart_after_cache_loss,
+    suspend_failed_rebuilds,
     fail_over,
     follow_maintenance,
     follow_attachments,

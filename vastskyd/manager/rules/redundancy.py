@@ -388,7 +388,9 @@ def admitted_rebuilds(context: PlanningContext) -> Rebuilds:
     waiting = {
         leg.extent: (volume, segment, leg, disks_of(context, {leg.extent, *segment.in_sync()}))
         for volume, segment, leg in context.legs()
-        if volume.attachment is not None and _can_be_rebuilt(context, leg)
+        if volume.attachment is not None
+        and _can_be_rebuilt(context, leg)
+        and not segment.unreadable
     }
     left_to_do = Counter(disk for _, _, _, disks in waiting.values() for disk in disks)
 

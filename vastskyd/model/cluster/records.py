@@ -330,6 +330,7 @@ class Segment(SparseRecord):
         "map_bytes": 1,
         "parity": 2,
         "copies": 2,
+        "unreadable": 3,
     }
 
     index: int
@@ -354,6 +355,8 @@ class Segment(SparseRecord):
     copies: int = 0
     """The number of copies of a journal, or of a mirrored segment in a volume with parity; 0 if it
     uses the volume's."""
+    unreadable: bool = False
+    """A rebuild could not read its only in-sync leg, and is not repeated automatically."""
 
     def all_legs(self) -> tuple[Leg, ...]:
         """Returns the legs, including the second set during a layout change."""

@@ -164,6 +164,7 @@ class LegStatus(SparseRecord):
         "transport": 1,
         "write_back": 2,
         "cache_lost": 2,
+        "source_unreadable": 3,
     }
 
     extent: ExtentId
@@ -185,6 +186,8 @@ class LegStatus(SparseRecord):
     """Its connection is write-back, or is about to be."""
     cache_lost: bool = False
     """It may have lost acknowledged writes, and is not used again before a resync."""
+    source_unreadable: bool = False
+    """Its rebuild could not read the last in-sync leg, and the array now refuses writes."""
 
 
 class ScrubState(StrEnum):

@@ -221,6 +221,7 @@ class KernelState:
         self.udev_is_stopped = False
         self.has_raid456 = True
         self.checks_alignment = True
+        self.read_error_breaks_raid1 = False
         # The share of time that dm-mirror may spend copying.
         self.copy_percent = 100
         # The served volumes by id, with the steps and the clients of each.

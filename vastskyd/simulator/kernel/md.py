@@ -555,4 +555,5 @@ def _describe(array: FakeArray) -> MdArray:
         journal=journal.member.block.name if journal is not None and journal.is_open else "",
         broken=journal is not None and (array.broken or journal.failed),
         paused=array.paused,
+        refuses_writes=journal is None and array.broken and array.clean,
     )

@@ -218,6 +218,7 @@ class Raid1Array(FakeArray):
                 try:
                     value = await self._read_first(grain)
                 except IoError:
+                    self.broken |= self.kernel.read_error_breaks_raid1  # since Linux 7.0
                     if action == "recover":
                         for member in receivers:
                             self.fault(member)

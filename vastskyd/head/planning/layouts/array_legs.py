@@ -80,6 +80,7 @@ def _status(
         broken=failure is not None and failure.broken,
         message="" if failure is None else failure.message,
         cache_lost=failure is not None and failure.cache_lost,
+        source_unreadable=failure is not None and failure.source_unreadable,
     )
     # A member whose I/O fails is out, even if md has not seen an error yet and cannot be told.
     if (
@@ -202,6 +203,7 @@ def legs_to_rebuild(draft: Draft, segment: ObservedSegment, array: MdArray) -> l
         for leg in segment.spec.legs
         if leg.state in (LegState.BEHIND, LegState.REBUILDING)
         and not leg.condemned
+        and not segment.statuses[leg.extent].source_unreadable
         and not array.read_only
         and (seen := observed.leg(leg.extent, spec.epoch)) is not None
         and seen.queues_io

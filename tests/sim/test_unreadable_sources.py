@@ -1,0 +1,76 @@
+"""Tests rebuilds from a disk with an unreadable sector, which break an array since Linux 7.0."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import SimCluster, data_grain
+from tests.sim.parity import fill, hosts_of, parity_cluster
+from tests.sim.refusing import refuse_writes
+from tests.sim.shapes import simulate
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.units import MIB
+
+BAD = 3
+
+
+async def degrade(cluster: SimCluster) -> tuple[str, str]:
+    """Leaves the only current copy on the head. Returns it, and the host that has no power."""
+    await cluster.create("v", 8 * MIB)
+    head, other = sorted(hosts_of(cluster, cluster.state_of("v").segments[0]))
+    cluster.world.hosts[head].kernel.read_error_breaks_raid1 = True
+    await cluster.attach("v", head)
+    cluster.world.power_cut(other)
+    await fill(cluster)
+    return head, other
+
+
+async def shows(cluster: SimCluster, words: str) -> bool:
+    return any(words in problem for problem in (await cluster.status()).problems)
+
+
+@pytest.mark.parametrize("is_attached", [True, pytest.param(False, marks=pytest.mark.long)])
+def test_the_rebuild_waits_for_the_administrator(is_attached: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, other = await degrade(cluster)
+        segment = cluster.state_of("v").segments[0]
+        source = cluster.state().extents[segment.in_sync()[0]]
+        cluster.world.hosts[head].media[0].unreadable[data_grain(source) + BAD] = None
+        if not is_attached:
+            await cluster.detach()
+        cluster.power_on(other)
+        async with asyncio.timeout(30):
+            while is_attached and await cluster.checker.write(head, "v", 0):  # noqa: ASYNC110
+                await asyncio.sleep(0.5)  # a dirty array does not show that it is broken
+        await cluster.until("it is reported", 90, lambda: shows(cluster, f"only copy, on {head}"))
+        if not is_attached:
+            await cluster.until("the repair ends", 60, lambda: not cluster.mended_on("v"))
+        await cluster.attach("v", head)
+        epoch = cluster.state_of("v").epoch
+        await asyncio.sleep(30)
+        assert cluster.state_of("v").epoch == epoch
+        assert cluster.state_of("v").segments[0].legs == segment.legs
+        assert await cluster.checker.write(head, "v", BAD)
+        job = await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID1))
+        assert "resumes" in job.message
+        await cluster.until("it is rebuilt", 60, cluster.redundant)
+        await cluster.checker.read_all(head, "v")
+
+    simulate(body, lambda: parity_cluster(0, 2))
+
+
+def test_a_write_error_on_the_last_copy_is_reported_and_suspends_no_rebuild() -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, other = await degrade(cluster)
+        media = cluster.world.hosts[head].media[0]
+        refuse_writes(media, 0)
+        assert not await cluster.checker.write(head, "v", BAD)
+        media.unwritable.clear()
+        await cluster.until("it is reported", 60, lambda: shows(cluster, "refuses writes"))
+        cluster.power_on(other)
+        await cluster.detach()
+        await cluster.attach("v", head)
+        await cluster.until("it is rebuilt", 60, cluster.redundant)
+
+    simulate(body, lambda: parity_cluster(0, 2))

@@ -1,0 +1,60 @@
+"""Handles `raid1` rebuilds whose only source has an unreadable sector.
+
+Since Linux 7.0, md then refuses all writes until the array is assembled again (drivers/md/md.c,
+rdev_set_badblocks). Another rebuild would repeat that, so only an administrator starts it.
+"""
+
+import msgspec
+
+from vastskyd.manager.rules.attachment import attach_on, begin_attachment
+from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.leg_status import leg_statuses
+from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.records import AttachmentState, Segment, Severity, Volume
+from vastskyd.model.errors import DeviceError
+
+
+def suspend_failed_rebuilds(context: PlanningContext) -> None:
+    """Suspends the rebuilds of such a segment, and attaches its volume again."""
+    for volume in context.volumes():
+        on = volume.attachment
+        if on is None or on.state not in (AttachmentState.ATTACHING, AttachmentState.ATTACHED):
+            continue
+        head = context.node_status[on.head]
+        statuses = leg_statuses(context, volume) if head.online and head.fresh else {}
+        failed = {extent for extent, leg in statuses.items() if leg.source_unreadable}
+        if not failed:
+            continue
+        for segment in volume.active_segments():
+            if any(leg.extent in failed for leg in segment.legs):
+                _suspend(context, context.records.volumes[volume.id], segment)
+        if on.mending:
+            begin_attachment(context, context.records.volumes[volume.id], on.head, mending=True)
+        else:
+            attach_on(context, context.records.volumes[volume.id], on.head)
+
+
+def _suspend(context: PlanningContext, volume: Volume, segment: Segment) -> None:
+    context.put_segment(volume, msgspec.structs.replace(segment, unreadable=True))
+    message = f"volume {volume.name}, {suspension_note(context, volume, segment)}"
+    for job in context.running_jobs(JobKind.REBUILD, JobKind.CHANGE, subject=volume.id):
+        if job.kind is JobKind.CHANGE or job.segment == segment.index:
+            context.fail_job(job, DeviceError(message))
+    message += ". Writes have failed, so its writers are killed and it is attached again"
+    context.event(Severity.ERROR, "source-unreadable", volume.id, message)
+
+
+def suspension_note(context: PlanningContext, volume: Volume, segment: Segment) -> str:
+    disks = ", ".join(map(disk_name, filter(None, map(context.records.disk_of, segment.in_sync()))))
+    return (
+        f"{segment_name(volume, segment)}: its rebuild is suspended, because the only copy, on"
+        f" {disks}, has an unreadable sector; copy the data to a new volume, or overwrite the"
+        f" sector and run `vastskyctl volume set {volume.name} --layout {volume.layout}`"
+    )
+
+
+def resume_rebuilds(context: PlanningContext, volume: Volume) -> Volume:
+    for segment in volume.active_segments():
+        if segment.unreadable:
+            volume = context.put_segment(volume, msgspec.structs.replace(segment, unreadable=False))
+    return volume
