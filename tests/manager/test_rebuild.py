@@ -28,6 +28,7 @@ from vastskyd.manager.rules.redundancy import replace_lost_legs
 from vastskyd.model.cluster.records import (
     DiskState,
     ExtentState,
+    Layout,
     LegState,
     Role,
     VolumeState,
@@ -281,6 +282,18 @@ def test_lost_leg_of_an_exported_volume_does_not_leave_it_creating() -> None:
     assert "is not on its disk any more" in rebuilt.missing[0]
     volume = rebuilt.records.volumes[VOLUME]
     assert (volume.state, volume.segments[0].in_doubt) == (VolumeState.AVAILABLE, True)
+
+
+@pytest.mark.parametrize("epoch", [0, 1])
+def test_a_linear_segment_shows_a_write_only_by_its_epoch(epoch: int) -> None:
+    """An unused volume became linear. Its segment 1 took the space of an old leg of segment 0."""
+    world, changed = incomplete_volume(2), msgspec.structs.replace
+    (old,) = world.disks[1].extents
+    leg = changed(old.legs[1], extent=extent_id(99))
+    new = changed(old, id=leg.extent, segment=1, legs=(leg,), set_revision=9, epoch=epoch)
+    new = changed(new, layout=Layout.LINEAR, copies=1, initialised=True)
+    world.disks[1] = changed(world.disks[1], extents=(new,))
+    assert bool(world.recover(set(range(HOSTS))).missing) == bool(epoch)
 
 
 @pytest.mark.parametrize("copies", [1, 2])

@@ -100,4 +100,18 @@ MUTANTS = (
         ("            fence_dead_head(context, volume)\n", ""),
         "tests/manager/test_node_removal.py::test_volumes_of_a_dead_head_are_fenced_and_detached",
     ),
+    mutant(
+        "unreadable-source-is-retried",
+        "a rebuild that breaks the array is repeated for ever",
+        "vastskyd/manager/rules/redundancy.py",
+        (" and not segment.unreadable", ""),
+        "tests/sim/test_unreadable_sources.py::test_the_rebuild_waits_for_the_administrator[True]",
+    ),
+    mutant(
+        "copying-without-alignment-check",
+        "a layout change continues under programs that can crash dm-mirror",
+        "vastskyd/manager/rules/layout_changes.py",
+        ("(copy_obstacle(context, volume) and ", "(False and "),
+        "tests/sim/test_alignment.py::test_a_layout_change_runs_only_while_the_volume_is_detached",
+    ),
 )  # fmt: skip

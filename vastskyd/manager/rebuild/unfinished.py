@@ -7,6 +7,7 @@ import msgspec
 from vastskyd.manager.rebuild.attached_segments import CURRENT
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import DiskState, ExtentState, Leg, LegState, Segment
 from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, VolumeId
 
@@ -15,12 +16,14 @@ def was_never_assembled(inventories: InventoryIndex, volume: VolumeId) -> bool:
     """Returns whether the volume's first attach, if any, still waited for a segment: no leg of that
     segment has an epoch, and all legs of an up-to-date one record that it is unwritten."""
     records = [each.record for each in inventories.volumes[volume]]
-    if inventories.stacks.get(volume) or any(each.initialised for each in records):
+    epoch = inventories.epoch(volume)
+    # A segment without an array is initialised from its creation.
+    written = (each.initialised and (epoch or LAYOUTS[each.layout].has_array) for each in records)
+    if inventories.stacks.get(volume) or any(written):
         return False
     if any(leg.disk not in inventories.disks for each in records for leg in each.legs):
         return False
     unfenced = {each.segment for each in records} - {each.segment for each in records if each.epoch}
-    epoch = inventories.epoch(volume)
     latest = {each.id for each in records if each.epoch == epoch}
     return bool(unfenced) and any(
         each.legs and latest.issuperset(leg.extent for leg in each.legs) for each in records
