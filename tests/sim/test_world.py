@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 import sys
+from collections.abc import AsyncIterator
 
 import pytest
 
@@ -203,3 +204,21 @@ def test_a_run_does_not_depend_on_hash_order() -> None:
         return done.stdout
 
     assert digest("1") == digest("2")
+
+
+def test_abandoned_async_generator_is_closed() -> None:
+    closed = []
+
+    async def numbers() -> AsyncIterator[int]:
+        try:
+            yield 1
+        finally:
+            closed.append(True)
+
+    async def main() -> None:
+        async for _ in numbers():
+            break
+        await asyncio.sleep(1)
+        assert closed
+
+    loop.run(main())

@@ -11,7 +11,7 @@ import gc
 import heapq
 import random
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any, NoReturn, TypeVar, TypeVarTuple, Unpack
 
 from vastskyd.simulator.faults import OddError
@@ -263,6 +263,12 @@ class SimLoop(asyncio.BaseEventLoop):
 
     def _write_to_self(self) -> None:
         """Does nothing: the loop never blocks, so it needs no wakeup."""
+
+    def _asyncgen_finalizer_hook(self, generator: AsyncGenerator[Any, Any]) -> None:
+        """Closes an abandoned generator at once. asyncio's task for that could outlive the run."""
+        if not self.is_closed():
+            with contextlib.suppress(StopIteration):
+                generator.aclose().send(None)
 
     def run_in_executor(self, *_: object, **__: object) -> NoReturn:
         raise RuntimeError("a thread in the simulation would make it nondeterministic")
