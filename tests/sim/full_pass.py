@@ -3,6 +3,7 @@
 import math
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from weakref import WeakKeyDictionary
 
 import msgspec
 
@@ -27,21 +28,22 @@ def compared() -> Iterator[None]:
     """Compares after each pass inside the `with` block."""
     reconcile_pending, build = Manager._reconcile, DesiredStateBuilder.build
     overlooked: list[str] = []
-    told: dict[tuple[DesiredStateBuilder, NodeId], DesiredStates] = {}
+    # Weak, because each comparison creates a builder of its own.
+    told: WeakKeyDictionary[DesiredStateBuilder, dict[NodeId, DesiredStates]] = WeakKeyDictionary()
 
     async def checked(manager: Manager) -> None:
         await reconcile_pending(manager)
         if not overlooked:
             overlooked.extend(_overlooked(manager))
         if not overlooked:
-            overlooked.extend(_told_wrongly(manager, told))
+            overlooked.extend(_told_wrongly(manager, told.get(manager._desired, {})))
         if not overlooked:
             overlooked.extend(_indexed_wrongly(manager.records))
 
     def remembered(
         builder: DesiredStateBuilder, context: PlanningContext, node: Node
     ) -> DesiredStates:
-        told[builder, node.id] = state = build(builder, context, node)
+        told.setdefault(builder, {})[node.id] = state = build(builder, context, node)
         return state
 
     Manager._reconcile = checked  # type: ignore[method-assign]
@@ -88,18 +90,15 @@ def _filled(index: object) -> object:
     return index
 
 
-def _told_wrongly(
-    manager: Manager, told: dict[tuple[DesiredStateBuilder, NodeId], DesiredStates]
-) -> list[str]:
+def _told_wrongly(manager: Manager, told: Mapping[NodeId, DesiredStates]) -> list[str]:
     """Returns the nodes whose desired state would be another if it were computed anew."""
     if not manager._state.cluster or manager.is_behind:
         return []
     states = desired_states(_fresh_context(manager))
     return [
         f"{node} has to be told\n{states.get(node)}\nand not\n{state}"
-        for (builder, node), state in told.items()
-        if builder is manager._desired
-        and manager._node_status[node].online
+        for node, state in told.items()
+        if manager._node_status[node].online
         and node not in manager._unaccepted
         and states.get(node) != state
     ]
