@@ -38,13 +38,12 @@ from vastskyd.model.state.use_state import UseCondition
 
 
 def follow_uses(context: PlanningContext) -> None:
-    volumes = context.records.volumes
     for volume in context.volumes():
         if not volume.shared:
             continue
         for use in volume.uses:
-            _follow_use(context, volumes[volume.id], use)
-        _follow_attachment(context, volumes[volume.id])
+            _follow_use(context, context.records.volumes[volume.id], use)
+        _follow_attachment(context, context.records.volumes[volume.id])
     for job in list(context.records.jobs.values()):
         if job.node and job.state is JobState.RUNNING:
             _follow_job(context, job)
