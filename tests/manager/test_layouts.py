@@ -28,7 +28,11 @@ from vastskyd.model.api.requests import AttachVolume, CreateVolume, ScrubVolume
 from vastskyd.model.cluster.records import AttachmentState, Layout
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.reported_state import HeadReportedState, StorageReportedState
+from vastskyd.model.state.reported_state import (
+    ALIGNMENT_CHECK,
+    HeadReportedState,
+    StorageReportedState,
+)
 from vastskyd.model.units import MIB
 
 MIRROR = CreateVolume(name="new", size_bytes=8 * MIB, layout=Layout.MIRROR)
@@ -78,7 +82,8 @@ def test_older_hosts_get_neither_the_volume_nor_a_leg() -> None:
         assert (found is not None) is fits
 
 
-def test_a_head_gets_the_volume_once_it_has_reported_its_layouts() -> None:
+@pytest.mark.parametrize("lacks", [(), (ALIGNMENT_CHECK,)])
+def test_a_head_gets_the_volume_once_it_has_reported_its_layouts(lacks: tuple[str, ...]) -> None:
     """It is online, and nothing is known of its release."""
     context = mirrored(two_heads(2, None), upgraded(statuses_of(2)))
     attach_volume(context, AttachVolume(volume="v", head=OTHER))
@@ -86,11 +91,13 @@ def test_a_head_gets_the_volume_once_it_has_reported_its_layouts() -> None:
         on_extent(context.node_status, number, epoch=4)
     reconcile(context)
     assert attachment(context).state is AttachmentState.FENCING
-    new = report(StorageReportedState(), HeadReportedState(), 7)
+    new = report(StorageReportedState(), HeadReportedState(kernel_lacks=lacks), 7)
     known = context.node_status[OTHER].with_report(replace(new, layouts=tuple(Layout)))
     context.node_status[OTHER] = known
     reconcile(context)
-    assert attachment(context).state is AttachmentState.ATTACHING
+    on = volume_of(context).attachment
+    assert (on is not None and on.state is AttachmentState.ATTACHING) == (not lacks)
+    assert any("misaligned" in job.message for job in context.records.jobs.values()) == bool(lacks)
 
 
 def test_mirror_layout_is_not_scrubbed() -> None:

@@ -61,7 +61,7 @@ MUTANTS = (
         "standby-without-key",
         "a volume fails over to a head that cannot unlock it",
         "vastskyd/manager/state/node_status.py",
-        ("if not self.has_key_of(volume):", "if False:"),
+        ("not self.has_key_of(volume)", "False"),
         "head_without_the_key_is_refused_skipped_and_reported",
     ),
     _simulated(

@@ -28,7 +28,7 @@ from vastskyd.manager.rules.attachment import attach_on, detach, is_interrupted,
 from vastskyd.manager.rules.deletion import check_no_clones, delete_detached
 from vastskyd.manager.rules.detached_repair import attach_for_use
 from vastskyd.manager.rules.pools import new_pool
-from vastskyd.manager.rules.releases import check_pools, check_reported, older_release
+from vastskyd.manager.rules.releases import check_pools, older_release
 from vastskyd.manager.rules.scrub import begin_scrub
 from vastskyd.manager.rules.uses import end_attach_jobs
 from vastskyd.manager.state.alignment import check_alignment
@@ -55,7 +55,7 @@ from vastskyd.model.api.requests import (
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.labels import changed_labels
-from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check, uses_parity
+from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
@@ -282,8 +282,6 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
     if uses_parity(volume):
         check_raid456(context, head.id)
     check_key(context, volume, head.id)
-    if needs_alignment_check(volume):
-        check_reported(context, [head.id])
     check_alignment(context, volume, [head.id])
     if status.report is not None and not status.knows_pool_of(volume):
         raise older_release([head.id], f"the thin pool of volume {volume.name}")

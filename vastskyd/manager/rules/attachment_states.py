@@ -16,6 +16,7 @@ from vastskyd.manager.rules.detached_repair import finish_detach
 from vastskyd.manager.rules.hand_over import continue_hand_over, fall_back, refuse_hand_over
 from vastskyd.manager.rules.maintenance import keep_in_use
 from vastskyd.manager.state.absences import is_restarting
+from vastskyd.manager.state.alignment import check_alignment
 from vastskyd.manager.state.backup_bases import require_full_backups
 from vastskyd.manager.state.backups import has_readers, readers_of
 from vastskyd.manager.state.clones import is_on_source, source_error, source_of
@@ -30,6 +31,7 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.uses import has_devices, knows_refusals
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     SERVING,
@@ -212,6 +214,8 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     for segment in required_segments(volume):  # a leg that is not waited for falls behind
         if _may_still_be_fenced(context, segment, fenced_legs(context, segment, attachment.epoch)):
             return
+    if not _is_kernel_cleared(context, volume, attachment):
+        return
     is_urgent = attachment.forced or attachment.fences is not None
     if not is_urgent and _has_restarting_host(context, volume):
         return
@@ -221,6 +225,28 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     volume = _settle_doubtful_legs(context, volume)
     fenced = msgspec.structs.replace(with_boot_id(context, attachment), fences=None)
     _with_state(context, volume, fenced, AttachmentState.ATTACHING)
+
+
+def _is_kernel_cleared(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
+    """Repeats the check of an attach request, which may have preceded the head's first report."""
+    jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
+    if (
+        on.mending
+        or on.fences
+        or has_devices(volume)
+        or not (jobs and needs_alignment_check(volume))
+    ):
+        return True
+    if context.node_status[on.head].report is None:
+        _fail_late_attach(context, volume, on, f"{on.head} has not reported yet")
+        return False
+    try:
+        check_alignment(context, volume, [on.head])
+    except ConflictError as error:
+        context.fail_job(jobs[0], error)
+        begin_detach(context, volume, on)
+        return False
+    return True
 
 
 def _wait_for_source(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
