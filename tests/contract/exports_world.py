@@ -163,11 +163,11 @@ class SystemdWorld(QemuWorld):
 
 @asynccontextmanager
 async def systemd_world() -> AsyncIterator[SystemdWorld]:
-    """Needs a guest with a spare NVMe disk. Installs the unit until the next boot."""
+    """Needs a guest with a spare disk. Installs the unit until the next boot."""
     if not (installed := Path("/run/systemd/system", UNIT.name)).exists():
         shutil.copy(UNIT, installed)
         await run(("systemctl", "daemon-reload"), 30)
-    disk = sorted(glob.glob("/dev/disk/by-id/nvme-QEMU_NVMe_Ctrl_*-d?"))[0]
+    disk = sorted(glob.glob("/dev/disk/by-id/*store?-d?"))[0]
     names = [f"vastsky-contract-{number}" for number in range(2)]
     for number, name in enumerate(names):
         table = f"0 {DEVICE_BYTES // 512} linear {disk} {number * DEVICE_BYTES // 512}"

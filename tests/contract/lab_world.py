@@ -1,5 +1,5 @@
 """Provides a real kernel for the contract suites. Runs inside a guest of the lab, as root, on its
-spare NVMe disks."""
+spare disks."""
 
 import asyncio
 import contextlib
@@ -77,7 +77,7 @@ class LabWorld:
             Transport.ISCSI: KernelTarget(iscsi_targets, calls, run),
             Transport.NVME: KernelTarget(nvme_targets, calls, run),
         }
-        self._spare = sorted(glob.glob("/dev/disk/by-id/nvme-QEMU_NVMe_Ctrl_*-d?"))
+        self._spare = sorted(glob.glob("/dev/disk/by-id/*store?-d?"))
         # Not from the start: a disk must not look like what a leg on it holds.
         self._used_mib = [8] * len(self._spare)
         self._servers: dict[int, subprocess.Popen[bytes]] = {}

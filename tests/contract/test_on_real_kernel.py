@@ -35,6 +35,7 @@ SHIPPED = (
 )
 # All pure Python: this host's copies serve the guest's newer Python as well.
 RUNNER = ("pytest", "pytest-asyncio", "pluggy", "iniconfig", "packaging")
+AREAS = [pytest.param(area, marks=pytest.mark.qemu if area == "disks" else ()) for area in SUITES]
 TIMEOUT_S = 900
 # A test takes seconds, and up to a minute where the machine is busy. One that hangs says where, and
 # ends the run.
@@ -68,7 +69,7 @@ def shipment() -> bytes:
 
 
 @pytest.mark.lab
-@pytest.mark.parametrize("area", ["only"] if ONLY else SUITES)
+@pytest.mark.parametrize("area", ["only"] if ONLY else AREAS)
 def test_on_a_real_kernel(area: str) -> None:
     """No test may fail or be skipped."""
     groups = [ONLY] if ONLY else [tuple(words.split()) for words in SUITES[area]]

@@ -8,7 +8,7 @@ from tests.lab.fixtures import LabFactory
 from tools.lab.disks import MIB, Disk
 from tools.lab.guest import Guest
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.qemu]
 FLUSH_MS = 200
 DISKS = [
     Disk("slow", 16 * MIB, flush_ms=FLUSH_MS),

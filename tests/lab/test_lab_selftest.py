@@ -17,7 +17,7 @@ from tools.lab.lab import Lab
 from tools.lab.lines import Agent
 from tools.lab.server import parse_hosts
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.qemu]
 HOSTS = {"head1": [], "store1": [Disk("d1"), Disk("d2", 64 * MIB)], "store2": [Disk("d1")]}
 
 

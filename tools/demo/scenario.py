@@ -89,7 +89,9 @@ class Scenario:
         for name in HOSTS[1:]:
             self.narrator.lines(f"{name}# vastskyctl join {shown} {self.hosts.addresses(name)}")
         self.hosts.each(join, HOSTS[1:])
-        disks = " ".join(f"{name}:/dev/nvme0n1" for name in HOSTS)
+        first = self.cluster[MANAGER]
+        device = first.run(["realpath", first.disk_link("d1")]).stdout.strip()
+        disks = " ".join(f"{name}:{device}" for name in HOSTS)
         self.type(MANAGER, f"vastskyctl disk enrol {disks}")
 
     def create_volume(self) -> None:

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Runs in the guest and does what the lab asks over a virtio-serial port.
+"""Runs in the guest and does what the lab asks over a virtio-serial port or TCP.
 
 One JSON object a line each way. A request has `id` and `op`; the reply repeats the id.
 Each request is served by a thread of its own, so a command that hangs blocks no other.
@@ -27,6 +27,7 @@ from typing import Any
 
 AGENT_PORT = "vastsky.agent"
 SHELL_PORT = "vastsky.shell"
+TCP_PORT = 7
 PORTS = "/sys/class/virtio-ports"
 RNDRESEEDCRNG = 0x5207
 SIOCSIFFLAGS, SIOCSIFADDR, SIOCSIFNETMASK, SIOCSIFHWADDR = 0x8914, 0x8916, 0x891C, 0x8924
@@ -289,8 +290,8 @@ OPERATIONS: dict[str, Callable[[Message], Message]] = {
 class Port:
     """The agent's port: lines in, lines out."""
 
-    def __init__(self, name: str) -> None:
-        self._descriptor = os.open(port_path(name), os.O_RDWR)
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
         self._lock = threading.Lock()
         self._rest = b""
 
@@ -322,9 +323,18 @@ def serve(port: Port, request: Message) -> None:
     port.send({"id": request["id"], **reply})
 
 
+def open_port() -> int:
+    """Returns the descriptor of the virtio-serial port, or of the lab's one TCP connection."""
+    if "LAB_AGENT_ADDRESS" not in os.environ:
+        return os.open(port_path(AGENT_PORT), os.O_RDWR)
+    with socket.create_server((os.environ["LAB_AGENT_ADDRESS"], TCP_PORT)) as listener:
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return listener.accept()[0].detach()
+
+
 def main() -> None:
     """Serve for ever."""
-    port = Port(AGENT_PORT)
+    port = Port(open_port())
     while True:
         for line in port.lines():
             with contextlib.suppress(ValueError, TypeError, KeyError):

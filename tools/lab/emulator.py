@@ -36,11 +36,13 @@ CPU = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes,+pclmulqdq"
 PORTS = 8
 """Root ports of a guest: so many disks can be plugged at one time."""
 
+COMMON_KERNEL_OPTIONS = (
+    "root=/dev/vda rw net.ifnames=0 systemd.show_status=0 quiet norandmaps lsm=capability,landlock"
+)
 KERNEL_OPTIONS = (
-    "console=ttyS0 root=/dev/vda rw mitigations=off tsc=reliable no_timer_check nokaslr "
-    "random.trust_cpu=on audit=0 apparmor=0 cgroup_disable=memory raid=noautodetect "
-    "net.ifnames=0 systemd.show_status=0 quiet panic=-1 norandmaps init_on_alloc=0 "
-    "randomize_kstack_offset=off cryptomgr.notests nowatchdog psi=0 lsm=capability,landlock"
+    f"{COMMON_KERNEL_OPTIONS} console=ttyS0 mitigations=off tsc=reliable no_timer_check nokaslr "
+    "random.trust_cpu=on audit=0 apparmor=0 cgroup_disable=memory raid=noautodetect panic=-1 "
+    "init_on_alloc=0 randomize_kstack_offset=off cryptomgr.notests nowatchdog psi=0"
 )
 
 
@@ -178,6 +180,16 @@ def block_options(disk: Plugged) -> dict[str, object]:
     }
 
 
+def root_block_options(machine: Machine) -> dict[str, object]:
+    """Returns the block node of a guest's root disk."""
+    return {
+        "driver": "qcow2",
+        "node-name": "root",
+        "file": {"driver": "file", "filename": machine.root_disk, "cache": {"no-flush": True}},
+        "discard": "unmap",
+    }
+
+
 def bad_block_options(
     disk: Plugged, sectors: Sequence[int], kinds: Sequence[str]
 ) -> dict[str, object]:
@@ -235,8 +247,7 @@ def command_line(emulator: Emulator, machine: Machine) -> list[str]:
         "-machine", "q35,usb=off,vmport=off,smbus=off,sata=off",
         *kernel_arguments(machine.image),
         *socket_arguments(machine.folder),
-        "-blockdev", f"driver=qcow2,node-name=root,file.driver=file,file.filename="
-        f"{machine.root_disk},cache.no-flush=on,file.cache.no-flush=on,discard=unmap",
+        "-blockdev", flat(root_block_options(machine)),
         "-device", "virtio-blk-pci,drive=root,addr=3",
     ]  # fmt: skip
     for number, nic in enumerate(machine.nics):

@@ -6,6 +6,7 @@ import base64
 import contextlib
 import secrets
 import shutil
+import socket
 import subprocess
 import time
 import uuid
@@ -94,12 +95,15 @@ class Guest(DiskBay):
             return "off"
         return str(self._monitor.execute("query-status")["status"])
 
-    def start(self, incoming: bool) -> Monitor:
-        """Start QEMU and connect to its monitor."""
-        for name in ("qmp", "agent", "shell"):
-            (self.folder / f"{name}.sock").unlink(missing_ok=True)
+    def start(self, incoming: bool) -> None:
+        """Start the guest's processes; with `incoming`, as a new copy of a template."""
         for cache in self._caches.values():
             cache.power_on()
+        self._launch(incoming)
+
+    def _launch(self, incoming: bool) -> None:
+        for name in ("qmp", "agent", "shell"):
+            (self.folder / f"{name}.sock").unlink(missing_ok=True)
         disks = tuple(self._plug_of(name) for name in self._plugged) if not incoming else ()
         machine = replace(self.machine, incoming=incoming, disks=disks)
         argv = [*self.segments.prefix, *command_line(self._emulator, machine)]
@@ -112,13 +116,14 @@ class Guest(DiskBay):
             self._monitor = Monitor(f"{self.name}: QEMU", client)
         except LabError as error:
             raise LabError(f"{error}\n{self.last_words()}") from error
-        return self._monitor
+
+    def _agent_socket(self, deadline: Deadline) -> socket.socket:
+        return connect_socket(self.folder / "agent.sock", lambda: self.is_running, 10)
 
     def connect_agent(self, timeout_s: float = BOOT_LIMIT_S) -> Agent:
         """Wait until the agent answers."""
         deadline = Deadline(timeout_s)
-        client = connect_socket(self.folder / "agent.sock", lambda: self.is_running, 10)
-        agent = Agent(f"{self.name}: agent", client)
+        agent = Agent(f"{self.name}: agent", self._agent_socket(deadline))
         while True:
             try:
                 agent.greet(timeout_s=1)
@@ -138,13 +143,16 @@ class Guest(DiskBay):
 
     def kill(self) -> None:
         """Cut the power: memory and the caches of volatile disks are lost."""
+        self._kill_processes()
+        for cache in self._caches.values():
+            cache.cut_power()
+
+    def _kill_processes(self) -> None:
         process, self._process = self._process, None
         if process is not None:
             process.kill()
             process.wait()
             CLOCK.forget(process.pid)
-        for cache in self._caches.values():
-            cache.cut_power()
         for client in (self._agent, self._monitor):
             if client is not None:
                 client.close()

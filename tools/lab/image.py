@@ -19,7 +19,9 @@ from .host import (
     run_host,
     write_json,
 )
-from .kernels import DEFAULT_KERNEL, STABLE, ensure_kernel, replace_kernel
+from .kernels import DEFAULT_KERNEL, STABLE, UML, ensure_kernel, replace_kernel
+from .uml.kernel import ensure_uml_kernel
+from .uml.root import adapt_root
 
 ROOT_MIB = 2048
 INITRD_MODULES = ["failover", "net_failover", "virtio_net", "virtio_blk"]
@@ -138,9 +140,15 @@ def make_disk(root: Path, disk: Path) -> None:
     shutil.rmtree(root)
 
 
-def build_golden(base: Path, work: Path, other_kernel: Path | None) -> None:
-    """Make the golden disk, the kernel and the initrd out of the unpacked root."""
-    release = copy_root(base, work, other_kernel)
+def copy_root_for_uml(base: Path, work: Path, kernel: Path) -> str:
+    """Like `copy_root`, for a kernel that is a program and needs no initrd."""
+    run_host(["cp", "-a", "--reflink=auto", base, work / "root"], BUILD_LIMIT_S)
+    shutil.copy(kernel / "linux", work / "vmlinux")
+    return adapt_root(work / "root", kernel)
+
+
+def build_golden(work: Path, release: str) -> None:
+    """Make the golden disk out of the copied root."""
     guestroot.add_lab_files(work / "root")
     make_disk(work / "root", work / "golden.ext4")
     write_json(work / "image.json", {"release": release})
@@ -149,15 +157,19 @@ def build_golden(base: Path, work: Path, other_kernel: Path | None) -> None:
 def ensure_image(more: Sequence[str] = (), kernel: str = DEFAULT_KERNEL) -> Image:
     """Returns the image with these additional Debian packages, and builds it if necessary."""
     here = Path(__file__).parent
-    other_kernel = None if kernel == STABLE else ensure_kernel(kernel)
-    sources = here / "agent.py", here / "guestroot.py", here / "image.py"
+    sources = [here / "agent.py", here / "guestroot.py", here / "image.py"]
+    if kernel == UML:
+        copy, other_kernel = copy_root_for_uml, ensure_uml_kernel()
+        sources.append(here / "uml/root.py")
+    else:
+        copy, other_kernel = copy_root, None if kernel == STABLE else ensure_kernel(kernel)
     key = digest(root_key(more), str(other_kernel), *sources)
     root = ensure_root(more)
     golden = build_once(
         "golden",
         key,
         "building the guest image (about 15 s, once)",
-        lambda work: build_golden(root, work, other_kernel),
+        lambda work: build_golden(work, copy(root, work, other_kernel)),
     )
     release = str(read_json(golden / "image.json")["release"])
     return Image(key, golden / "vmlinux", golden / "initrd", golden / "golden.ext4", release)

@@ -11,7 +11,7 @@ from pathlib import Path
 from .guestroot import MIRROR, SUITE
 from .host import BUILD_LIMIT_S, LabError, build_once, digest, require_host, run_host
 
-STABLE, BACKPORTS = "stable", "backports"
+STABLE, BACKPORTS, UML = "stable", "backports", "uml"
 DEFAULT_KERNEL = os.environ.get("VASTSKY_LAB_KERNEL") or STABLE
 
 
@@ -20,7 +20,8 @@ def package_of(kernel: str) -> str:
     if kernel == BACKPORTS:
         return f"linux-image-cloud-amd64/{SUITE}-backports"
     if not re.fullmatch(r"\d+\.\d+\.\d+", kernel):
-        raise LabError(f"kernel {kernel!r}: use {STABLE}, {BACKPORTS} or a version such as 6.18.15")
+        names = f"{STABLE}, {BACKPORTS}, {UML}"
+        raise LabError(f"kernel {kernel!r}: use {names} or a version such as 6.18.15")
     return f"linux-image-{kernel}+deb13-cloud-amd64/{SUITE}-backports"
 
 
@@ -32,12 +33,17 @@ def ensure_kernel(kernel: str) -> Path:
     return build_once("kernel", key, text, lambda work: _download(work, package))
 
 
-def _download(work: Path, package: str) -> None:
+def extract_backport(package: str, tree: Path) -> None:
+    """Downloads a package of the backports with apt, and unpacks it with its dependencies."""
     require_host()
-    tree = work / "tree"
     sources = [f"deb {MIRROR} {suite} main" for suite in (SUITE, f"{SUITE}-backports")]
     extract = ["mmdebstrap", "--variant=extract", f"--include={package}"]
     run_host([*extract, SUITE, tree, *sources], BUILD_LIMIT_S)
+
+
+def _download(work: Path, package: str) -> None:
+    tree = work / "tree"
+    extract_backport(package, tree)
     # It is in /boot or, in newer packages, beside the modules.
     next(path for path in tree.rglob("vmlinuz*") if not path.is_symlink()).rename(work / "vmlinuz")
     (tree / "usr/lib/modules").rename(work / "modules")

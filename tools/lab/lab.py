@@ -15,13 +15,12 @@ from types import TracebackType
 from typing import TypeVar
 
 from .disks import Disk
-from .emulator import Machine
 from .guest import Guest, Result
 from .host import LabError, labs_dir, read_json, say, write_json
 from .installed import ensure_installed
-from .kernels import DEFAULT_KERNEL
+from .kernels import DEFAULT_KERNEL, UML
 from .network import Segments, namespace_name
-from .template import DEFAULT_MEMORY_MIB, Template, copy_of, ensure_template, restore
+from .template import DEFAULT_MEMORY_MIB, Template, copy_of, ensure_template
 
 MAX_GUESTS = 200
 EVIDENCE_LIMIT = 1 << 20
@@ -148,15 +147,7 @@ class Lab:
             raise LabError(f"host name {name!r}: use lowercase letters, digits and dashes")
         folder = self.folder / name
         folder.mkdir()
-        machine = Machine(
-            folder=folder,
-            image=template.image,
-            root_disk=copy_of(template, folder),
-            memory_mib=template.memory_mib,
-            nics=self.segments.nics(number),
-            accel=template.accel,
-        )
-        guest = Guest(name, number, machine, template.emulator, self.segments)
+        guest = template.guest(name, number, copy_of(template, folder), self.segments)
         for disk in disks:
             guest.add_disk(disk)
         self.guests[name] = guest
@@ -164,17 +155,12 @@ class Lab:
     def _restore(
         self, guest: Guest, template: Template, prepare: Callable[[Guest], None] | None
     ) -> None:
-        monitor = guest.start(incoming=True)
-        restore(monitor, template.state)
-        for disk in guest.disks:
-            guest.insert_disk(disk)
-        monitor.execute("cont")
-        guest.connect_agent(60)
+        template.start_copy(guest)
         guest.personalise(self.hosts_file())
         guest.wait_disks(60)
         if prepare is not None:
             prepare(guest)
-        if template.packages:
+        if template.packages or template.accel == UML:
             guest.run("systemctl start multi-user.target", timeout_s=300)
 
     def hosts_file(self) -> str:

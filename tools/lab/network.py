@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import ctypes
+import socket
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
 from .emulator import Nic
 from .host import LabError, run_host
@@ -28,6 +32,19 @@ def address(network: str, number: int) -> str:
 def mac(network: str, number: int) -> str:
     """The hardware address of the guest with this number."""
     return f"52:54:00:{77 + network_index(network):02x}:00:{10 + number:02x}"
+
+
+class AgentLink(NamedTuple):
+    """The link from this machine to the agent of a guest that has no virtio-serial port."""
+
+    nic: Nic
+    own: str
+    guest: str
+
+
+def agent_link(number: int) -> AgentLink:
+    nic = Nic(f"agent{number}", f"52:54:00:4f:00:{number:02x}")
+    return AgentLink(nic, f"10.79.{number}.1", f"10.79.{number}.2")
 
 
 class Segments:
@@ -63,7 +80,23 @@ class Segments:
                 tap = f"{network}{number}"
                 lines.append(f"tuntap add dev {tap} mode tap")
                 lines.append(f"link set {tap} master {bridge} up")
+        for link in map(agent_link, range(guests)):
+            lines.append(f"tuntap add dev {link.nic.tap} mode tap")
+            lines.append(f"address add {link.own}/30 dev {link.nic.tap}")
+            lines.append(f"link set {link.nic.tap} up")
         self._batch(lines)
+
+    def tcp_socket(self) -> socket.socket:
+        """Returns a new socket in the namespace, which a temporary thread enters for that."""
+
+        def create() -> socket.socket:
+            with Path("/run/netns", self.name).open() as namespace:
+                if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0) != 0:
+                    raise OSError(ctypes.get_errno(), f"cannot enter {self.name}")
+            return socket.socket()
+
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(create).result()
 
     def nics(self, number: int) -> tuple[Nic, ...]:
         """The network cards of the guest with this number."""

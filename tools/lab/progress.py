@@ -8,6 +8,7 @@ at all while one is waiting for a CPU. A hang reaches a limit at once, and a bus
 from __future__ import annotations
 
 import contextlib
+import os
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -38,6 +39,16 @@ def thread_usage(pid: int) -> dict[str, Usage]:
             with contextlib.suppress(OSError):
                 running_ns, runnable_ns, _ = (thread / "schedstat").read_text().split()
                 found[thread.name] = Usage(int(running_ns) / 1e9, int(runnable_ns) / 1e9)
+    return found
+
+
+def with_groups(leaders: set[int]) -> set[int]:
+    """Adds the members of these process groups, such as the processes of User Mode Linux."""
+    found = set(leaders)
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            if os.getpgid(int(name)) in leaders:
+                found.add(int(name))
     return found
 
 
@@ -74,7 +85,8 @@ class ProgressClock:
         with self._lock:
             elapsed_s = time.monotonic() - self._sampled_s
             if elapsed_s >= SAMPLE_INTERVAL_S:
-                usage = {k: v for pid in self._pids for k, v in thread_usage(pid).items()}
+                pids = with_groups(self._pids)
+                usage = {k: v for pid in pids for k, v in thread_usage(pid).items()}
                 self._now_s += charged_s(elapsed_s, self._usage, usage)
                 self._usage = usage
                 self._sampled_s += elapsed_s

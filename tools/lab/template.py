@@ -13,13 +13,14 @@ from typing import Any
 
 from .emulator import Emulator, Machine, choose_accel, command_line, ensure_emulator
 from .guest import Guest
-from .host import LabError, build_once, cache_dir, digest, require_host, run_host
+from .host import LabError, build_once, cache_dir, digest, require_host, run_host, say
 from .image import Image, ensure_image
-from .kernels import DEFAULT_KERNEL
+from .kernels import DEFAULT_KERNEL, UML
 from .lines import Monitor
 from .network import Segments
 from .preflight import check_machine
 from .progress import Deadline
+from .uml.guest import UmlGuest
 
 DEFAULT_MEMORY_MIB = 384
 
@@ -42,7 +43,7 @@ sync
 
 @dataclass(frozen=True)
 class Template:
-    """A saved guest."""
+    """A saved guest. Of one on User Mode Linux, only the disk is saved."""
 
     key: str
     image: Image
@@ -55,6 +56,28 @@ class Template:
     @property
     def state(self) -> Path:
         return self.folder / "state"
+
+    def guest(self, name: str, number: int, root_disk: Path, segments: Segments) -> Guest:
+        """Returns a stopped guest, whose folder is that of its root disk."""
+        nics = segments.nics(number)
+        machine = Machine(
+            root_disk.parent, self.image, root_disk, self.memory_mib, nics, self.accel
+        )
+        kind = UmlGuest if self.accel == UML else Guest
+        return kind(name, number, machine, self.emulator, segments)
+
+    def start_copy(self, guest: Guest) -> None:
+        """Starts a guest in the template's state, with its disks, and connects to its agent."""
+        guest.start(incoming=True)
+        if self.accel == UML:
+            guest.connect_agent()
+            guest.run(WARM, timeout_s=300)
+            return
+        restore(guest.monitor, self.state)
+        for disk in guest.disks:
+            guest.insert_disk(disk)
+        guest.monitor.execute("cont")
+        guest.connect_agent(60)
 
 
 def wait_migration(monitor: Monitor, what: str, timeout_s: float = 60) -> None:
@@ -102,19 +125,19 @@ def saved_guest(work: Path, base: Template, restored: bool) -> Iterator[Guest]:
     segments = Segments(f"vastsky-lab-{work.stem}")
     segments.down()
     segments.up(1)
-    machine = Machine(
-        work, base.image, work / "disk.qcow2", base.memory_mib, segments.nics(0), base.accel
-    )
-    guest = Guest("template", 0, machine, base.emulator, segments)
+    guest = base.guest("template", 0, work / "disk.qcow2", segments)
     try:
-        monitor = guest.start(incoming=restored)
         if restored:
-            restore(monitor, base.state)
-            monitor.execute("cont")
-        guest.connect_agent()
+            base.start_copy(guest)
+        else:
+            guest.start(incoming=False)
+            guest.connect_agent()
         guest.set_clock(time.time())
         yield guest
-        save(monitor, work / "state")
+        if base.accel == UML:
+            guest.shutdown()
+        else:
+            save(guest.monitor, work / "state")
     except LabError as error:
         raise LabError(f"{error}\n{guest.last_words()}") from error
     finally:
@@ -140,12 +163,22 @@ def ensure_template(
     with ThreadPoolExecutor() as pool:
         unpacking = pool.submit(ensure_emulator)
         image, emulator = ensure_image(more, kernel), unpacking.result()
-    accel = choose_accel(emulator, image)
+    accel = UML if kernel == UML else choose_accel(emulator, image)
     key = template_key(emulator, image, accel, memory_mib)
     template = Template(key, image, emulator, accel, memory_mib, cache_dir() / f"template-{key}")
     text = "booting the template guest (about 25 s, once)"
     build_once("template", key, text, lambda work: build(work, template))
     return template
+
+
+def uml_is_usable() -> bool:
+    """Returns whether User Mode Linux builds and boots on this machine, and reports why not."""
+    try:
+        ensure_template(kernel=UML)
+    except LabError as error:
+        say(f"User Mode Linux is not available, so all guests run on QEMU: {error}")
+        return False
+    return True
 
 
 def template_key(emulator: Emulator, image: Image, accel: str, memory_mib: int) -> str:

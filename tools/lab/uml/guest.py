@@ -1,0 +1,135 @@
+"""A guest on User Mode Linux. qemu-storage-daemon serves its disks; its agent listens on TCP."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import socket
+import subprocess
+import threading
+import time
+
+from tools.lab.agent import TCP_PORT
+from tools.lab.emulator import COMMON_KERNEL_OPTIONS, block_options, flat, root_block_options
+from tools.lab.guest import BOOT_LIMIT_S, Guest
+from tools.lab.host import SPAWNER, LabError
+from tools.lab.lines import Monitor
+from tools.lab.network import agent_link
+from tools.lab.progress import CLOCK, Deadline, poll
+
+from .affinity import keep_together
+from .root import DISK_DEVICES, EARLY_TARGET
+
+RESTARTING = "reboot: Restarting system"
+VIRTIO_ID_BLOCK = 2
+
+
+class UmlGuest(Guest):
+    """Has no monitor, and hence no hot-plug, disk faults or carrier loss."""
+
+    _storage: subprocess.Popen[bytes] | None = None
+    _paused = False
+
+    @property
+    def monitor(self) -> Monitor:
+        raise LabError(f"{self.name}: this operation needs QEMU; give the test the marker `qemu`")
+
+    def state(self) -> str:
+        return "off" if not self.is_running else "paused" if self._paused else "running"
+
+    def disk_link(self, name: str) -> str:
+        return f"/dev/disk/by-id/virtio-{self.serial(name)}"
+
+    def _launch(self, incoming: bool) -> None:
+        """With `incoming`, the boot ends before the services, which need the host's identity."""
+        self._serve_disks()
+        argv = [*self.segments.prefix, *self._command_line()]
+        argv += [f"systemd.unit={EARLY_TARGET}"] if incoming else []
+        # The guest's memory is a file in TMPDIR.
+        self._process = SPAWNER.start(argv, self.folder / "console.log", {"TMPDIR": "/dev/shm"})
+        threading.Thread(target=keep_together, args=(self._process,), daemon=True).start()
+        self._paused = False
+        CLOCK.watch(self._process.pid)
+
+    def _serve_disks(self) -> None:
+        ready = self.folder / "storage.pid"
+        ready.unlink(missing_ok=True)
+        nodes = [(root_block_options(self.machine), 512)]
+        nodes += [(block_options(d), d.sector_bytes) for d in map(self._plug_of, self.disks)]
+        argv = [*self._emulator.storage_daemon, "--pidfile", str(ready)]
+        for number, (node, sector_bytes) in enumerate(nodes):
+            export = {
+                "type": "vhost-user-blk",
+                "id": f"export{number}",
+                "node-name": node["node-name"],
+                "addr": {"type": "unix", "path": self.folder / f"blk{number}.sock"},
+                "logical-block-size": sector_bytes,
+                "writable": True,
+                # The guest never flushes the root disk, and qcow2 caches its tables until a flush.
+                "writethrough": number == 0,
+            }
+            argv += ["--blockdev", flat(node), "--export", flat(export)]
+        self._storage = SPAWNER.start(argv, self.folder / "qemu.log", self._emulator.environment)
+        if not poll(ready.exists, 30):
+            raise LabError(f"{self.name}: qemu-storage-daemon did not start\n{self.last_words()}")
+
+    def _command_line(self) -> list[str]:
+        link = agent_link(self.number)
+        argv = [
+            str(self.machine.image.kernel), f"mem={self.machine.memory_mib}M", "seccomp=on",
+            "con=null", "con0=null,fd:1", f"uml_dir={self.folder}",
+            *COMMON_KERNEL_OPTIONS.split(), f"systemd.setenv=LAB_AGENT_ADDRESS={link.guest}",
+        ]  # fmt: skip
+        for number, nic in enumerate((*self.machine.nics, link.nic)):
+            # Without gro, the driver drops the large frames of other guests.
+            argv.append(f"vec{number}:transport=tap,ifname={nic.tap},mac={nic.mac},depth=128,gro=1")
+        for number in range(1 + len(self.disks)):
+            argv.append(f"virtio_uml.device={self.folder}/blk{number}.sock:{VIRTIO_ID_BLOCK}")
+        for device, disk in zip(DISK_DEVICES, self.disks, strict=False):
+            argv.append(f"lab_{device}={self.serial(disk)}")
+        return argv
+
+    def _agent_socket(self, deadline: Deadline) -> socket.socket:
+        while self.is_running and not deadline.expired:
+            client = self.segments.tcp_socket()
+            client.settimeout(0.5)
+            if client.connect_ex((agent_link(self.number).guest, TCP_PORT)) == 0:
+                client.settimeout(None)
+                client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                return client
+            client.close()
+            time.sleep(0.1)
+        raise LabError(f"{self.name}: no connection to the agent\n{self.last_words()}")
+
+    def _signal(self, number: signal.Signals) -> None:
+        """Signals the kernel and the guest's processes, which are its process group."""
+        if self._process is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self._process.pid, number)
+
+    def _kill_processes(self) -> None:
+        self._signal(signal.SIGKILL)
+        storage, self._storage = self._storage, None
+        if storage is not None:
+            storage.kill()
+            storage.wait()
+        super()._kill_processes()
+
+    def reboot(self, timeout_s: float = BOOT_LIMIT_S) -> None:
+        """Starts a new kernel, because one that executes itself again reuses its command line."""
+        restarts = self.console().count(RESTARTING)
+        self.run("systemctl --no-block reboot", timeout_s=20)
+        if not poll(lambda: self.console().count(RESTARTING) > restarts, timeout_s):
+            raise LabError(f"{self.name}: no reboot within {timeout_s:.0f} s\n{self.last_words()}")
+        self._kill_processes()
+        self._boot(timeout_s)
+
+    def pause(self) -> None:
+        self._signal(signal.SIGSTOP)
+        self._paused = True
+
+    def resume(self, set_clock: bool = True) -> None:
+        """Continues a paused guest, whose clocks have kept running."""
+        self._signal(signal.SIGCONT)
+        self._paused = False

@@ -1,0 +1,53 @@
+"""Builds the User Mode Linux kernel from the source package in Debian's backports.
+
+Debian's own builds lack NVMe/TCP and the socket destruction that fences an iSCSI export, and that
+of Debian 13 also lacks Landlock and the fast seccomp mode.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+
+from tools.lab.guestroot import SUITE
+from tools.lab.host import BUILD_LIMIT_S, LabError, build_once, digest, require_host, run_host
+from tools.lab.kernels import BACKPORTS, ensure_kernel, extract_backport
+
+from .kernel_options import OPTIONS
+
+SOURCE = f"linux-source/{SUITE}-backports"
+BUILD_TOOLS = {name: name for name in ("gcc", "make", "flex", "bison", "bc")}
+BUILD_TOOLS["/usr/include/stdio.h"] = "libc6-dev"
+
+
+def ensure_uml_kernel() -> Path:
+    """Returns a folder with the program `linux` and `lib/modules`. It is rebuilt whenever the lab
+    gets a newer kernel from the backports."""
+    (release,) = (ensure_kernel(BACKPORTS) / "modules").iterdir()
+    text = "building User Mode Linux (about 12 minutes on two cores, once)"
+    return build_once("uml", digest(release.name, *OPTIONS), text, _build)
+
+
+def _build(work: Path) -> None:
+    require_host(BUILD_TOOLS)
+    packages, source = work / "packages", work / "source"
+    extract_backport(SOURCE, packages)
+    (archive,) = packages.glob("usr/src/linux-source-*.tar.xz")
+    source.mkdir()
+    run_host(["tar", "-C", source, "--strip-components=1", "-xf", archive], BUILD_LIMIT_S)
+    compile_kernel(source, work)
+    shutil.rmtree(packages)
+    shutil.rmtree(source)
+
+
+def compile_kernel(source: Path, target: Path) -> None:
+    """Configures and builds a source tree, and installs the result in `target`."""
+    make = ["make", "-s", "-C", str(source), "ARCH=um", f"-j{len(os.sched_getaffinity(0))}"]
+    (source / "lab.config").write_text("\n".join(OPTIONS) + "\n")
+    run_host([*make, "KCONFIG_ALLCONFIG=lab.config", "allnoconfig"], BUILD_LIMIT_S)
+    if missing := set(OPTIONS) - set((source / ".config").read_text().splitlines()):
+        raise LabError(f"this kernel does not accept {', '.join(sorted(missing))}")
+    run_host(make, BUILD_LIMIT_S)
+    run_host([*make, f"INSTALL_MOD_PATH={target}", "modules_install"], BUILD_LIMIT_S)
+    shutil.copy(source / "linux", target / "linux")
