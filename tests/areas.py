@@ -72,14 +72,15 @@ AREAS = {
     "disks": Area(
         "vastskyd/storage/ vastskyd/udev/ rules.d/ guest_disks.py /disk zeroing.py direct_io.py",
         "kernel[disks] /test_matrix_disk_ /test_4kn_ /test_single_ /test_neighbours_"
-        " /test_zeroing_",
+        " /test_zeroing_ /test_smart_",
     ),
     "failover": Area(
         "vastskyd/head/ attachment quorum.py kill_writers.py maintenance.py",
         "/test_matrix_head_ /test_matrix_two_ /test_matrix_maintenance_",
     ),
     "managers": Area(
-        "vastskyd/manager/ vastskyd/store/ vastsky-etcd", "/test_managers_ /test_matrix_manager_"
+        "vastskyd/manager/ vastskyd/store/ vastsky-etcd",
+        "/test_managers_ /test_matrix_manager_ /test_site_",
     ),
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),
     "systemd": Area(

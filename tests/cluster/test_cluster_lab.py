@@ -91,6 +91,7 @@ def test_daemons_begin_anew_under_a_mounted_volume(cluster: Cluster) -> None:
         head.run("umount /mnt/m")
 
 
+@pytest.mark.qemu
 def test_a_daemon_killed_while_the_kernel_has_a_call_of_its_is_back_at_once(
     cluster: Cluster,
 ) -> None:
@@ -129,6 +130,7 @@ def is_gone(guest: Guest, pid: str) -> bool:
     return guest.run(f"test -e /proc/{pid}", check=False).exit != 0
 
 
+@pytest.mark.qemu
 def test_a_disk_is_pulled_and_plugged_in_again_while_its_volume_is_detached(
     cluster: Cluster,
 ) -> None:

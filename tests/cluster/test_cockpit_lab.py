@@ -7,9 +7,11 @@ from pathlib import Path
 import pytest
 
 from tests.cockpit.browser import Browser, browser
-from tools.cluster.cluster import Cluster
+from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.hosts import MANAGER
+from tools.lab.download import download
 from tools.lab.relay import relayed
+from vastskyd.model.api import views
 from vastskyd.model.cluster.records import AttachmentState
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
@@ -20,6 +22,8 @@ ADMINISTRATOR = "anna"
 USER = "ulf"
 # The second keeps sessions, the third lets others than root in. The lab starts none of them.
 SERVICES = "cockpit.socket systemd-logind.service systemd-user-sessions.service"
+METRICS_FILE = "/etc/vastsky/vastskyd.toml.d/metrics.toml"
+SCRAPE_HEALTH = "busybox wget -qO- http://127.0.0.1:8882/metrics | grep ^vastsky_volume_health"
 
 
 @pytest.fixture
@@ -42,6 +46,16 @@ def host(cluster: Cluster, debs: tuple[Path, ...]) -> Iterator[str]:
         300,
         check=False,
     )
+
+
+@pytest.fixture
+def metrics(cluster: Cluster) -> Iterator[None]:
+    names = ("python3-decorator", "python3-prometheus-client")
+    cluster.lab.install([download(name, Path("build").resolve()) for name in names], [MANAGER])
+    cluster[MANAGER].put(METRICS_FILE, b'[metrics]\nlisten = ["127.0.0.1"]\n')
+    cluster[MANAGER].run("systemctl reload vastskyd", 60)
+    yield
+    cluster[MANAGER].run(f"rm {METRICS_FILE} && systemctl reload vastskyd", 60)
 
 
 @contextmanager
@@ -81,3 +95,26 @@ def test_only_an_administrator_can_detach(cluster: Cluster, host: str, tmp_path:
             page.click("Detach")
             page.shows("Detached volume seen")
             assert cluster.volume("seen").attachment is None
+
+
+@pytest.mark.usefixtures("metrics")
+def test_all_interfaces_report_a_lost_host(cluster: Cluster, host: str, tmp_path: Path) -> None:
+    def assert_reported(health: str) -> None:
+        cluster.healthy("seen", health)  # through D-Bus
+        assert cluster.hosts.ask(views.VolumeList, "volume list").volumes[0].health == health
+        scrape = f"{SCRAPE_HEALTH} | grep {health}"
+        eventually(f"the metrics say {health}", lambda: cluster[MANAGER].run(scrape), 30)
+
+    with cluster.new_volume("seen", 16, host) as device:
+        writer = Writer(cluster[host], device, "seen").begin()
+        writer.goes_on()
+        store = cluster.stores_of("seen")[0]
+        with logged_in(cluster, host, USER, tmp_path / USER) as page:
+            cluster[store].kill()
+            writer.goes_on()
+            assert_reported("degraded")
+            page.shows("Degraded")
+        cluster.power_on(store)
+        assert_reported("redundant")
+        writer.end()
+        writer.verify()

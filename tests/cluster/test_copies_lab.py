@@ -85,6 +85,7 @@ def test_evacuation_moves_a_single_copy_online(cluster: Cluster) -> None:
             cluster.ctl(f"node resume {emptied}")
 
 
+@pytest.mark.qemu
 def test_a_storage_host_dies_while_a_layout_changes(cluster: Cluster) -> None:
     with cluster.new_volume("torn", MIB, HEAD) as device:
         writer = Writer(cluster[HEAD], device, "torn").begin()

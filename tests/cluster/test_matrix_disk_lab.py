@@ -7,7 +7,7 @@ from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.hosts import MANAGER, MIB
 from tools.lab.disks import Disk
 
-pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
+pytestmark = [pytest.mark.lab, pytest.mark.qemu, pytest.mark.usefixtures("rows")]
 
 SECTOR = 512
 SMART_SETTINGS = "/etc/vastsky/vastskyd.toml.d/smart.toml"

@@ -47,6 +47,7 @@ def _is_noted(cluster: Cluster, name: str) -> bool:
 
 
 @LOUD_AND_SILENT
+@pytest.mark.qemu
 def test_network_one_cut(cluster: Cluster, loud: bool) -> None:
     name = f"network-one-cut-{'loud' if loud else 'silent'}"
     with patient(cluster[HEAD]), row(cluster, name, "two", "three") as it:
@@ -65,6 +66,7 @@ def test_network_one_cut(cluster: Cluster, loud: bool) -> None:
 
 
 @LOUD_AND_SILENT
+@pytest.mark.qemu
 def test_network_both_cut(cluster: Cluster, loud: bool) -> None:
     name = f"network-both-cut-{'loud' if loud else 'silent'}"
     with row(cluster, name, "two") as it:
@@ -106,6 +108,7 @@ def test_network_head_does_not_see_storage(cluster: Cluster) -> None:
         cluster.join_again(victim)
 
 
+@pytest.mark.qemu
 def test_network_flaps(cluster: Cluster) -> None:
     with row(cluster, "network-flaps", "two") as it:
         victim = cluster[cluster.stores_of("two")[0]]

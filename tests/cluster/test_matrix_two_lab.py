@@ -85,6 +85,7 @@ def test_manager_and_storage_host(cluster: Cluster) -> None:
         cluster.power_on(victim)
 
 
+@pytest.mark.qemu
 def test_disk_during_a_rebuild(cluster: Cluster) -> None:
     with row(cluster, "disk-during-a-rebuild", "three") as it:
         (first, disk), (second, other), _ = cluster.leg_disks("three")
@@ -98,6 +99,7 @@ def test_disk_during_a_rebuild(cluster: Cluster) -> None:
         cluster[second].plug_disk(other)
 
 
+@pytest.mark.qemu
 def test_no_spare_left(cluster: Cluster) -> None:
     """Said, and healed by a new disk."""
     with row(cluster, "no-spare-left", "three") as it:

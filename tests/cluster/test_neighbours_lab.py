@@ -244,6 +244,7 @@ def auto_enroll(guest: Guest, pattern: str) -> Iterator[None]:
         guest.run(f"rm {AUTO} && systemctl reload vastskyd", 60)
 
 
+@pytest.mark.qemu
 def test_only_an_empty_disk_is_taken_in_by_itself(cluster: Cluster) -> None:
     """None that is theirs, also not by command, and none with a byte on it. Noticed within a second
     of udev's word; slack for the emulation."""
@@ -291,6 +292,7 @@ def is_online(cluster: Cluster, guest: Guest, disk: str) -> bool:
     return any(d.serial == serial and d.state == "online" for d in cluster.hosts.disks())
 
 
+@pytest.mark.qemu
 def test_a_storm_of_uevents_hides_no_disk(cluster: Cluster) -> None:
     """vastskyd is stopped while more comes than its socket holds: what it lost it looks for."""
     guest = cluster[STORE]

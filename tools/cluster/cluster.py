@@ -472,10 +472,10 @@ class Cluster:
         }
 
 
-def unite(hosts: Hosts, disk: str) -> None:
+def unite(hosts: Hosts, disk: str, encryption: str = "none") -> None:
     """Makes a cluster in which each host has all roles, and enrols this disk of each."""
     lab, names = hosts.lab, (*hosts.heads, *hosts.stores)
-    init = f"vastskyctl cluster init --data-encryption none {hosts.addresses(MANAGER)}"
+    init = f"vastskyctl cluster init --data-encryption {encryption} {hosts.addresses(MANAGER)}"
     lab[MANAGER].run(init, 90)
     token = hosts.ask(requests.Token, "cluster token").token
     for name in names[1:]:

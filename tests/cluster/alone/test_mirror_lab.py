@@ -9,7 +9,7 @@ from tests.cluster.alone.single import ONE, WHOLE, Single
 from tools.cluster.cluster import Writer, eventually
 from tools.lab.lab import Lab
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.qemu]
 
 DEVICE = "/dev/vastsky/two"
 # The sum of each leg's data, which begins behind the mirror's own data and the guard.

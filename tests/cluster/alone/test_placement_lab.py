@@ -54,3 +54,23 @@ def test_rebalancing_and_a_change_of_class(lab_template: None, debs: tuple[Path,
         for writer in writers.values():
             writer.verify()
         assert "leg-lost" not in cluster.ctl("events").stdout
+
+        cut_power_during_a_move(cluster, writers["used"], others)
+
+
+def cut_power_during_a_move(cluster: Cluster, writer: Writer, old_disks: set[str]) -> None:
+    def disks() -> set[str]:
+        return {leg.disk_path for leg in cluster.volume("used").segments[0].legs}
+
+    cluster.put_settings("[rebuild]\nrate_min_kib_s = 1024\nrate_max_kib_s = 1024\n")
+    writer.begin().goes_on()
+    cluster.ctl("volume set used --class ssd --no-wait")
+    eventually("a leg is being copied", lambda: writer.guest.run("grep recovery /proc/mdstat"), 60)
+    writer.guest.kill()
+    writer.lost_power()
+    cluster.power_on(MANAGER)
+    cluster.attached("used")
+    cluster.put_settings("")
+    eventually("both legs have moved", lambda: not disks() & old_disks, LIMIT_S)
+    cluster.healthy("used")
+    writer.verify()

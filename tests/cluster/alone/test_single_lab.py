@@ -5,7 +5,7 @@ import pytest
 from tests.cluster.alone.single import IMAGE, ONE, OTHERS, Single
 from tools.cluster.cluster import Writer, eventually, exposure
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.qemu]
 
 
 def test_copies_are_on_different_disks_and_that_is_a_note(single: Single) -> None:

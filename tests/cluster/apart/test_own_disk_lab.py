@@ -10,7 +10,7 @@ from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.lab.disks import Disk
 from tools.lab.lab import Lab
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.qemu]
 
 # Format NVM, with 8 bytes of metadata and protection type 1, through NVME_IOCTL_ADMIN_CMD.
 FORMAT_PROTECTED = """python3 -c 'import fcntl, struct, sys

@@ -192,6 +192,7 @@ def data_offset(volume: ParityVolume, host: Guest) -> int:
     return leg.offset_bytes + MD_DATA_OFFSET_BYTES
 
 
+@pytest.mark.qemu
 def test_widening_to_a_new_host_survives_a_power_cut_of_the_head(founders: Cluster) -> None:
     volume = ParityVolume(founders, legs=3)
     add_fourth_host(founders)
@@ -221,6 +222,7 @@ def test_head_with_a_leg_and_a_journal_copy_loses_power(cluster: Cluster) -> Non
     volume.finish()
 
 
+@pytest.mark.qemu
 def test_head_loses_power_during_a_rebuild(cluster: Cluster) -> None:
     """The head's leg is one of the last three, so the volume waits for the head to boot."""
     volume = ParityVolume(cluster, legs=4, mib=REBUILT_MIB)
@@ -271,6 +273,7 @@ def test_io_waits_while_two_hosts_are_down(cluster: Cluster) -> None:
     volume.finish()
 
 
+@pytest.mark.qemu
 def test_rebuild_window_does_not_depend_on_vastskyd(cluster: Cluster) -> None:
     volume = ParityVolume(cluster, legs=4, mib=REBUILT_MIB)
     begin_slow_rebuild(volume)
@@ -324,6 +327,7 @@ def test_former_head_that_keeps_running_is_fenced(cluster: Cluster) -> None:
     volume.finish()
 
 
+@pytest.mark.qemu
 def test_own_disk_refuses_writes_while_a_leg_is_out(cluster: Cluster) -> None:
     """If the disk's error counts as a path error, dm-multipath queues the write. Otherwise md fails
     one leg too many, and the volume has to be attached again. Neither may lose data."""
@@ -355,6 +359,7 @@ def test_own_disk_refuses_writes_while_a_leg_is_out(cluster: Cluster) -> None:
     volume.finish()
 
 
+@pytest.mark.qemu
 def test_snapshot_and_growth(cluster: Cluster) -> None:
     volume = ParityVolume(cluster, legs=4)
     snapshot = f"{NAME}@before"
@@ -417,6 +422,7 @@ def test_scrub_counts_a_corrupted_block_and_repairs_only_on_request(cluster: Clu
     volume.finish()
 
 
+@pytest.mark.qemu
 def test_widening_resumes_after_the_database_is_lost(cluster: Cluster) -> None:
     volume = ParityVolume(cluster, legs=3)
     widen_halfway(volume)

@@ -13,7 +13,7 @@ from tools.lab.disks import Disk
 from tools.lab.lab import Lab
 from vastskyd.model.cluster.records import Layout, LegState
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.qemu]
 
 DISKS = [f"nvme{number}" for number in range(5)]
 

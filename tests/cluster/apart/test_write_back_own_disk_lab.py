@@ -18,7 +18,7 @@ from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.lab.disks import Disk
 from tools.lab.lab import Lab
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.qemu]
 
 DISK = "nvme0"
 
