@@ -1,0 +1,1 @@
+"""`./run test --release`: the tests that qualify a commit as a release."""

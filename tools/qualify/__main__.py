@@ -1,0 +1,123 @@
+"""Runs the tests that qualify a release, and prints what they covered."""
+
+import argparse
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from fnmatch import fnmatch
+from pathlib import Path
+
+from tools.lab.image import ensure_image
+from tools.lab.kernels import BACKPORTS, STABLE, UML
+from tools.lab.template import uml_is_usable
+from tools.mutants.table import MUTANTS
+from tools.qualify import plan
+from tools.qualify.scenarios import FEATURES
+from tools.qualify.scheduler import Job, run_jobs
+from tools.qualify.shares import SHARES, in_share
+
+LOGS = Path("build/release")
+CORES = len(os.sched_getaffinity(0))
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="./run test --release", description=__doc__)
+    parser.add_argument(
+        "--seed", type=int, default=int(time.time() // 86400),
+        help=f"selects one of {SHARES} shares of the remaining tests (default: the day's number)",
+    )  # fmt: skip
+    parser.add_argument("--list", action="store_true", help="print the plan, and run no test")
+    parser.add_argument(
+        "--only", nargs="+", default=["*"], metavar="JOB",
+        help="run only these jobs, such as site@uml or 'contract-*'; this qualifies nothing",
+    )  # fmt: skip
+    return parser.parse_args()
+
+
+def collect_guest_tests() -> plan.Inventory:
+    path = LOGS / "inventory.json"
+    command = [*plan.PYTEST, "--collect-only", "-qq", "-m", "lab", f"--inventory={path}"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(f"{done.stdout}{done.stderr}the tests cannot be collected")
+    return json.loads(path.read_text())
+
+
+def rotating_host_jobs(seed: int) -> list[Job]:
+    long = ["-m", "long and not lab", "-v", "--tb=short", "--durations=10", f"--share={seed}"]
+    jobs = [Job("long", [*plan.PYTEST, *long], 1)]
+    if only := [f"--only={mutant.name}" for mutant in MUTANTS if in_share(mutant.name, seed)]:
+        jobs.append(Job("mutants", [sys.executable, "-m", "tools.mutants", "--lab", *only], 1))
+    return jobs
+
+
+def print_coverage(inventory: plan.Inventory, seed: int, has_uml: bool) -> None:
+    for kernel in (STABLE, BACKPORTS, *[UML] * has_uml):
+        print(f"kernel {kernel}: Linux {ensure_image(kernel=kernel).release}")
+    print(f"upgrades from: {', '.join(plan.UPGRADED_RELEASES)}")
+    for feature, scenarios in FEATURES.items():
+        print(f"feature: {feature}", *scenarios, sep="\n    ")
+    print(f"seed {seed} selects share {seed % SHARES} of {SHARES}: the job `long`, and")
+    for test in plan.rotating_tests(inventory, seed):
+        print(f"    {test}")
+    for mutant in MUTANTS:
+        if in_share(mutant.name, seed):
+            print(f"    mutant {mutant.name}")
+
+
+def run(jobs: Sequence[Job]) -> list[str]:
+    """Prints each job's result when it ends, and returns the logs of those that failed."""
+    print(f"running {len(jobs)} jobs on {CORES} cores; their logs are in {LOGS}/", flush=True)
+    failed = []
+    for number, outcome in enumerate(run_jobs(jobs, CORES, LOGS), 1):
+        verdict = "ok" if outcome.passed else "FAILED"
+        took = f"{outcome.elapsed_s / 60:4.1f} min"
+        line = f"{number:2}/{len(jobs)} {outcome.job.name:28} {verdict:6} {took}"
+        print(f"{line}  {outcome.last_line.partition(' in ')[0]}", flush=True)
+        if not outcome.passed:
+            failed.append(str(outcome.log))
+    return failed
+
+
+def describe_tree() -> str:
+    command = ["git", "describe", "--always", "--dirty"]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+
+
+def main() -> int:
+    options, started_s, tree = parse_arguments(), time.monotonic(), describe_tree()
+    os.environ["CI"] = "true"  # a skipped test then fails
+    LOGS.mkdir(parents=True, exist_ok=True)
+    inventory, has_uml = collect_guest_tests(), uml_is_usable()
+    tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, options.seed)]
+    jobs = [
+        Job("default", [*plan.PYTEST, "-n", str(min(CORES, 8)), "--dist", "loadfile"], CORES),
+        *plan.guest_jobs(inventory, tests, has_uml),
+        *rotating_host_jobs(options.seed),
+        Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], 1),
+    ]
+    names = [job.name for job in jobs]
+    for pattern in options.only:
+        if not any(fnmatch(name, pattern) for name in names):
+            sys.exit(f"no job matches {pattern}; choose from: {' '.join(names)}")
+    chosen = [job for job in jobs if any(fnmatch(job.name, each) for each in options.only)]
+    if chosen == jobs:
+        print_coverage(inventory, options.seed, has_uml)
+    if options.list:
+        print("jobs:", *(job.name for job in chosen))
+        return 0
+    failed = run(chosen)
+    scope = "release run" if chosen == jobs else f"partial run ({len(chosen)} of {len(jobs)} jobs)"
+    verdict = f"{'FAILED' if failed else 'passed'} in {(time.monotonic() - started_s) / 60:.0f} min"
+    print(f"{scope} of {tree} with seed {options.seed}: {verdict}", *failed, sep="\n    ")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)

@@ -1,0 +1,77 @@
+"""Decides which guest tests run, on which kernel, and in which jobs."""
+
+import posixpath
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+
+from tools.lab.kernels import BACKPORTS, STABLE, UML
+from tools.qualify.scenarios import FEATURES, MIXED_KERNELS
+from tools.qualify.scheduler import Job
+from tools.qualify.shares import SHARED_CLUSTER, file_of, guest_share, uses_shared_cluster
+from tools.releases.history import RELEASES
+
+Inventory = Mapping[str, Sequence[str]]
+"""The markers of each guest test, in the order of collection."""
+
+PYTEST = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "tools.qualify.shares")
+CONTRACTS = "tests/contract/"
+UPGRADES = "tests/cluster/releases/"
+UPGRADED_RELEASES = list(RELEASES)[-2:]
+
+
+def select(inventory: Inventory, scenario: str) -> list[str]:
+    """Returns the tests that an entry of scenarios.py names."""
+    name = posixpath.normpath(f"{SHARED_CLUSTER}/{scenario}")
+    found = [test for test in inventory if name in (file_of(test), test.partition("[")[0])]
+    if not found:
+        raise LookupError(f"tools/qualify/scenarios.py names {name}, which is not a guest test")
+    return found
+
+
+def fixed_tests(inventory: Inventory) -> set[str]:
+    """Returns the guest tests of every run."""
+    scenarios = [MIXED_KERNELS, *(each for listed in FEATURES.values() for each in listed)]
+    tests = {test for scenario in scenarios for test in select(inventory, scenario)}
+    versions = tuple(f"[{version}]" for version in UPGRADED_RELEASES)
+    tests |= {test for test in inventory if test.startswith(UPGRADES) and test.endswith(versions)}
+    return tests | {test for test in inventory if test.startswith(CONTRACTS)}
+
+
+def rotating_tests(inventory: Inventory, seed: int) -> list[str]:
+    return guest_share(inventory, fixed_tests(inventory), seed)
+
+
+def kernels_for(test: str, markers: Sequence[str], has_uml: bool) -> list[str]:
+    """Returns the kernels to run a test on. User Mode Linux is built from the backports' source."""
+    on_uml = has_uml and "qemu" not in markers
+    if "smoke" in markers:
+        return [STABLE, BACKPORTS]
+    if test.startswith(CONTRACTS):
+        return [STABLE, UML if on_uml else BACKPORTS]
+    return [UML if on_uml else STABLE]
+
+
+def _job_name(test: str) -> str:
+    if test.startswith(CONTRACTS):
+        return "contract-" + test.partition("[")[2].rstrip("]")
+    if uses_shared_cluster(test):
+        return "cluster"
+    name = posixpath.basename(file_of(test)).removeprefix("test_").removesuffix(".py")
+    return name.removesuffix("_lab").replace("_", "-")
+
+
+def guest_jobs(inventory: Inventory, tests: Iterable[str], has_uml: bool) -> list[Job]:
+    """Returns one job for each set of guests and kernel, those with the most tests first."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for test in filter(set(tests).__contains__, inventory):
+        for kernel in kernels_for(test, inventory[test], has_uml):
+            groups.setdefault((_job_name(test), kernel), []).append(test)
+    return [
+        Job(
+            f"{name}@{kernel}",
+            [*PYTEST, "-m", "lab", "-v", "--tb=short", "--durations=0", *group],
+            cores=1 if kernel == UML else 2,
+            environment={"VASTSKY_LAB_KERNEL": kernel},
+        )
+        for (name, kernel), group in sorted(groups.items(), key=lambda each: -len(each[1]))
+    ]
