@@ -128,6 +128,7 @@ function summaryCard(node) {
             [_("Roles"), roleList(node.roles)],
             [_("Addresses"), node.addresses.join(", ")],
             [_("Version"), node.version],
+            [_("Kernel"), node.kernel_fault],
             [_("Encryption keys"), node.key_ids?.join(", ")],
             [_("Raw capacity"), capacity(node)],
             [_("Allocated"), node.capacity_bytes > 0 && size(node.used_bytes)],

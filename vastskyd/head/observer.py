@@ -37,10 +37,11 @@ from vastskyd.model.device_names import (
     parse_array_uuid,
     parse_extent_uuid,
 )
-from vastskyd.model.errors import NotFoundError
+from vastskyd.model.errors import NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInventory
+from vastskyd.model.state.reported_state import ALIGNMENT_CHECK
 from vastskyd.model.units import GIB
 from vastskyd.ports.devicemapper import (
     CopyStatus,
@@ -80,6 +81,16 @@ class Observer:
         self._clock = clock
         self._fill = FillMeter()
         self._combine = Memo(_combine)
+        self._is_tested = False
+        self.kernel_lacks: tuple[str, ...] = ()
+
+    async def test_kernel(self) -> None:
+        """Sets `kernel_lacks` once. After an error, the next call tries again."""
+        with suppress(VastskyError):
+            if not (self._is_tested or await self._kernel.dm.checks_alignment()):
+                self.kernel_lacks = (ALIGNMENT_CHECK,)
+                self._combine = Memo(_combine)  # a new observation causes a new report
+            self._is_tested = True
 
     async def look(self) -> ObservedDevices:
         shown = await _read(self._kernel)

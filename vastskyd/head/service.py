@@ -1,7 +1,6 @@
 """Runs the head role: makes this host's devices match the desired state of its volumes."""
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Container, Mapping
 
@@ -52,12 +51,7 @@ from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.protocol.peer_requests import OpenUse, UseOpened
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
-from vastskyd.model.state.reported_state import (
-    ALIGNMENT_CHECK,
-    HeadReportedState,
-    VolumeCondition,
-    VolumeStatus,
-)
+from vastskyd.model.state.reported_state import HeadReportedState, VolumeCondition, VolumeStatus
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.unexpected_errors import as_vastsky_error
@@ -139,7 +133,6 @@ class HeadRole:
         self._settled: _Settled | None = None
         self._copies = False
         self._is_first_look = True
-        self._kernel_lacks: tuple[str, ...] | None = None
 
     def set_leg_timeout(self, leg_timeout_s: float) -> None:
         self._monitor.leg_timeout_s = leg_timeout_s
@@ -200,14 +193,11 @@ class HeadRole:
         Returns the report and the oldest revision from which a running action was planned, or
         `revision` if none is running. The manager relies on that revision.
         """
-        if self._kernel_lacks is None:
-            with contextlib.suppress(VastskyError):  # the next pass tries again
-                is_safe = await self._kernel.dm.checks_alignment()
-                self._kernel_lacks, self._settled = () if is_safe else (ALIGNMENT_CHECK,), None
+        await self._observer.test_kernel()
         if desired is None:
             if self._server.has_unguided_addresses():
                 self._server.look_unguided(await self._observer.look())
-            return HeadReportedState(kernel_lacks=self._kernel_lacks or ()), 0
+            return HeadReportedState(kernel_lacks=self._observer.kernel_lacks), 0
         busy = self._begin_pass(desired)
         observed = await self._observer.look()
         self._copies = (
@@ -317,7 +307,7 @@ class HeadRole:
             networks=self._server.networks,
             lacks_parity=not self._kernel.md.supports_parity(),
             uses=self._uses.statuses,
-            kernel_lacks=self._kernel_lacks or (),
+            kernel_lacks=self._observer.kernel_lacks,
         )
 
     @property
