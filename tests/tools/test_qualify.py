@@ -64,13 +64,18 @@ def test_kernels_follow_the_needs_of_a_test(test, markers, with_uml, without):
 
 
 def test_fallback_to_qemu_is_reported(monkeypatch):
-    def refuse(kernel):
-        raise LabError("Release file is expired")
+    def build(memory_mib, packages, kernel):
+        if kernel == "uml":
+            raise LabError("Release file is expired")
+        return kernel
 
     said = []
-    monkeypatch.setattr(template, "ensure_template", refuse)
+    monkeypatch.setattr(template, "_ensure_template", build)
+    monkeypatch.setattr(template, "uml_is_usable", template.uml_is_usable.__wrapped__)
+    for check in ("check_machine", "require_host"):
+        monkeypatch.setattr(template, check, lambda: None)
     monkeypatch.setattr(template, "say", said.append)
-    assert not template.uml_is_usable()
+    assert template.ensure_template(kernel="uml") == "stable"
     assert said[0].endswith("run on QEMU: Release file is expired")
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,7 @@ from .emulator import Emulator, Machine, choose_accel, command_line, ensure_emul
 from .guest import Guest
 from .host import LabError, build_once, cache_dir, digest, require_host, run_host, say
 from .image import Image, ensure_image
-from .kernels import DEFAULT_KERNEL, UML
+from .kernels import DEFAULT_KERNEL, STABLE, UML
 from .lines import Monitor
 from .network import Segments
 from .preflight import check_machine
@@ -160,6 +161,12 @@ def ensure_template(
     """Returns the template with this memory, kernel and additional packages, built if necessary."""
     check_machine()
     require_host()
+    if kernel == UML and not uml_is_usable():
+        kernel = STABLE
+    return _ensure_template(memory_mib, more, kernel)
+
+
+def _ensure_template(memory_mib: int, more: Sequence[str], kernel: str) -> Template:
     with ThreadPoolExecutor() as pool:
         unpacking = pool.submit(ensure_emulator)
         image, emulator = ensure_image(more, kernel), unpacking.result()
@@ -171,10 +178,11 @@ def ensure_template(
     return template
 
 
+@cache
 def uml_is_usable() -> bool:
     """Returns whether User Mode Linux builds and boots on this machine, and reports why not."""
     try:
-        ensure_template(kernel=UML)
+        _ensure_template(DEFAULT_MEMORY_MIB, (), UML)
     except LabError as error:
         say(f"User Mode Linux is not available, so all guests run on QEMU: {error}")
         return False

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tools.lab.image import ensure_image
 from tools.lab.kernels import BACKPORTS, STABLE, UML
-from tools.lab.template import uml_is_usable
+from tools.lab.template import ensure_template, uml_is_usable
 from tools.mutants.table import MUTANTS
 from tools.qualify import plan
 from tools.qualify.scenarios import FEATURES
@@ -91,7 +91,8 @@ def main() -> int:
     options, started_s, tree = parse_arguments(), time.monotonic(), describe_tree()
     os.environ["CI"] = "true"  # a skipped test then fails
     LOGS.mkdir(parents=True, exist_ok=True)
-    inventory, has_uml = collect_guest_tests(), uml_is_usable()
+    inventory = collect_guest_tests()
+    has_uml = ensure_template(kernel=STABLE).accel != "kvm" and uml_is_usable()
     tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, options.seed)]
     jobs = [
         Job("default", [*plan.PYTEST, "-n", str(min(CORES, 8)), "--dist", "loadfile"], CORES),
