@@ -14,12 +14,14 @@ import pytest
 from hypothesis import HealthCheck, settings
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
+from xdist.workermanage import WorkerController
 
 from tests.rewriting import fixture_modules
 
 ROOT = Path(__file__).resolve().parent.parent
 VAGRANT = ROOT / "tests/vagrant"
 SHARED_CLUSTER = "tests/cluster"
+SLOW_PATHS = ("tests/cockpit/", "tests/sim/", "tests/test_house.py")
 IN_CI = os.environ.get("CI", "").lower() in {"1", "true", "yes"}
 PACKAGE_LIMIT_S = 900
 
@@ -101,6 +103,13 @@ class FileScheduling(LoadFileScheduling):
         file = super()._split_scope(nodeid)
         folder = file.rpartition("/")[0]
         return folder if folder == SHARED_CLUSTER else file
+
+    def _assign_work_unit(self, node: WorkerController) -> None:
+        """Assigns slow files first, so that the workers finish together, and otherwise goes by
+        path. xdist's order mixes the packages, which restarts their fixtures for each file."""
+        first = min(self.workqueue, key=lambda scope: (not scope.startswith(SLOW_PATHS), scope))
+        self.workqueue.move_to_end(first, last=False)
+        super()._assign_work_unit(node)
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> FileScheduling | None:
