@@ -30,7 +30,7 @@ class Dialogue:
 
 # Imports its modules first, because the other user may not be able to read them.
 _PROGRAM = """
-import asyncio, json, os
+import asyncio, json, os, vastskyd.dbus
 from dbus_next.aio.message_bus import MessageBus
 from dbus_next.constants import MessageFlag
 from dbus_next.message import Message

@@ -33,7 +33,7 @@ _TEXTS = {
 
 # Imports its modules first, because the other user may not be able to read them.
 _PROGRAM = """
-import asyncio, os
+import asyncio, os, vastskyd.dbus
 from dbus_next.aio.message_bus import MessageBus
 from dbus_next.message import Message
 os.setgid({nobody}); os.setuid({nobody})

@@ -80,7 +80,7 @@ def test_limit_of_a_connection() -> None:
 
 # Runs as the user nobody. Prints the number of refused calls while the other calls are waiting.
 _PROGRAM = """
-import asyncio, os
+import asyncio, os, vastskyd.dbus
 from dbus_next.aio.message_bus import MessageBus
 from dbus_next.message import Message
 os.setgid({nobody}); os.setuid({nobody})

@@ -26,7 +26,7 @@ PEER = "org.freedesktop.DBus.Peer"
 MANY = 500
 # Runs as another process, so that the message is not built in this event loop. Prints the error.
 _LONG_CALL = """
-import asyncio
+import asyncio, vastskyd.dbus
 from dbus_next.aio.message_bus import MessageBus
 from dbus_next.message import Message
 from dbus_next.signature import SignatureTree, Variant
