@@ -17,6 +17,7 @@ from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
 from tests.rewriting import fixture_modules
+from tests.tiers import mark_further_cases
 
 ROOT = Path(__file__).resolve().parent.parent
 VAGRANT = ROOT / "tests/vagrant"
@@ -57,6 +58,14 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)  # pytest-asyncio replaces the items
+def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+    cases = yield
+    if cases and isinstance(cases, list):
+        mark_further_cases(cases)
+    return cases
 
 
 @pytest.fixture(scope="session")

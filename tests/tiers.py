@@ -22,6 +22,19 @@ def long_except(values: Iterable[Any], *defaults: Any) -> list[Any]:
     ]
 
 
+def mark_further_cases(cases: list[pytest.Function]) -> None:
+    """Applies `@pytest.mark.default_cases(ID, ...)` to the cases of one test: all others become
+    `long`. Unlike `long_except`, it can select combinations of several parameters."""
+    marker = cases[0].get_closest_marker("default_cases")
+    if marker is None:
+        return
+    known = {case.callspec.id for case in cases if not case.get_closest_marker("long")}
+    assert known >= set(marker.args), f"{cases[0].originalname}: {marker.args} not in {known}"
+    for case in cases:
+        if case.callspec.id not in marker.args:
+            case.add_marker(pytest.mark.long)
+
+
 def _middle(cases: list[Any]) -> list[Any]:
     return cases[len(cases) // 2 :][:1]
 

@@ -285,6 +285,7 @@ def test_chunk_in_flight_does_not_reach_a_new_extent(fault: str, kind: str) -> N
     loop.run(main())
 
 
+@pytest.mark.default_cases("2")
 @pytest.mark.parametrize("seed", range(4))
 def test_zeroing_resumes_after_a_power_cut_and_records_only_durable_zeros(seed: int) -> None:
     async def main() -> None:

@@ -28,6 +28,7 @@ def made(seed: int) -> SimCluster:
     return SimCluster(seed, disk_bytes=320 * MIB)
 
 
+@pytest.mark.default_cases("h2-2")
 @pytest.mark.parametrize("copies", long_except([1, 2], 2))
 @pytest.mark.parametrize("head", [HEAD, OTHER])
 def test_a_clone_is_used_while_it_is_copied(head: str, copies: int) -> None:

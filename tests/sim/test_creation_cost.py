@@ -183,6 +183,7 @@ def test_following_the_hint_frees_the_space_at_once() -> None:
     simulate(body, lambda: converged(1, 2, disks=1, disk_bytes=2 * TIB, tuning=TUNING))
 
 
+@pytest.mark.default_cases("2")
 @pytest.mark.parametrize("seed", range(6))
 def test_crashes_during_zeroing_expose_no_old_data_and_lose_no_new_data(seed: int) -> None:
     def build() -> SimCluster:

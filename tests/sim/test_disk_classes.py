@@ -116,6 +116,7 @@ def test_malformed_class_is_refused(name: str) -> None:
     simulate(body, partial(hosts, 1))
 
 
+@pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize("kind", KINDS)
 def test_change_of_class_moves_all_legs(kind: str) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -167,6 +168,7 @@ def test_cancelled_change_is_completed_by_rebalancing_or_reverted() -> None:
     simulate(body, partial(hosts, 2))
 
 
+@pytest.mark.default_cases("raid5-retired")
 @pytest.mark.parametrize("cause", ["lost", "retired"])
 @pytest.mark.parametrize("layout", [Layout.RAID1, Layout.RAID5])
 def test_repair_takes_another_class_and_rebalancing_returns(layout: Layout, cause: str) -> None:

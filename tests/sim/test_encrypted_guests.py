@@ -29,6 +29,7 @@ def run(body: Callable[[Rig], Awaitable[None]], shape: Shape = HEADS) -> None:
         simulate(lambda cluster: body(Rig(cluster)), build)
 
 
+@pytest.mark.default_cases("apart-thick")
 @pytest.mark.parametrize("thin", [False, True], ids=["thick", "thin"])
 @pytest.mark.parametrize("shape", [HEADS, TWO_HOSTS], ids=["apart", "two-hosts"])
 def test_each_user_decrypts_while_the_head_changes(shape: Shape, thin: bool) -> None:
@@ -91,6 +92,7 @@ def test_user_needs_the_key() -> None:
     run(body)
 
 
+@pytest.mark.default_cases("plain")
 @pytest.mark.parametrize("shared", [False, True], ids=["plain", "shared"])
 def test_guest_disk_has_its_exact_size_after_the_header(shared: bool) -> None:
     async def body(rig: Rig) -> None:

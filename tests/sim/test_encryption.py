@@ -223,6 +223,7 @@ def test_unreadable_header_is_refused_and_never_replaced(content: int, code: str
     simulate(body)
 
 
+@pytest.mark.default_cases("4-True", "10-False")
 @pytest.mark.parametrize("thin", [False, True])
 @pytest.mark.parametrize("after_ms", [0, 2, 4, 7, 10, 15, 25, 40])
 def test_power_cut_while_formatting(

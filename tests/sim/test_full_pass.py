@@ -9,6 +9,7 @@ from tests.tiers import long_except
 from vastskyd.manager.state import pending_volumes
 
 
+@pytest.mark.default_cases("11-liveness")
 @pytest.mark.parametrize("mode", long_except(list(Mode), Mode.SAFETY, Mode.LIVENESS))
 @pytest.mark.parametrize("seed", long_except(range(11, 14), 11))
 def test_incremental_pass_matches_in_a_long_run(mode: Mode, seed: int) -> None:

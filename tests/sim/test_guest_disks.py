@@ -45,6 +45,7 @@ def run_older(monkeypatch: pytest.MonkeyPatch, older: Collection[str]) -> None:
     monkeypatch.setattr(NodeAgent, "_content", as_older)
 
 
+@pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "thin"))
 def test_size_stays_exact_through_growth_snapshots_and_clones(kind: str) -> None:
     async def body(cluster: SimCluster) -> None:

@@ -48,6 +48,7 @@ async def verify(cluster: SimCluster, head: str) -> None:
         assert await cluster.checker.read(head, "w", number)
 
 
+@pytest.mark.default_cases("thick")
 @KINDS
 def test_larger_clone_has_its_size_at_once(options: dict[str, object]) -> None:
     """The source has grown and written beyond the snapshot's end, which the clone must not show."""
@@ -106,6 +107,7 @@ def test_repeated_growth_changes_nothing() -> None:
     simulate(body)
 
 
+@pytest.mark.default_cases("thin")
 @KINDS
 def test_growth_waits_for_the_copy_of_a_clone(options: dict[str, object]) -> None:
     async def body(cluster: SimCluster) -> None:

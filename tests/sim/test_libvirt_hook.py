@@ -70,6 +70,7 @@ async def verify(cluster: SimCluster, guest: Guest) -> None:
     await cluster.checker.read_all(guest.program.host, "v")
 
 
+@pytest.mark.default_cases("two-hosts")
 @pytest.mark.parametrize("shape", [HEADS, TWO_HOSTS], ids=["apart", "two-hosts"])
 def test_guest_migrates_back_and_forth_and_survives_a_power_cut(run: Run, shape: Shape) -> None:
     async def body(cluster: SimCluster, guest: Guest) -> None:
@@ -107,6 +108,7 @@ def test_second_start_is_refused(run: Run, shared: bool) -> None:
     run(body, shared=shared)
 
 
+@pytest.mark.default_cases("h1-shared")
 @SHARING
 @pytest.mark.parametrize("restarted", ["h1", "m"])
 def test_restart_of_a_daemon_does_not_let_a_second_start_through(
@@ -132,6 +134,7 @@ def test_restart_of_a_daemon_does_not_let_a_second_start_through(
     run(body, shared=shared)
 
 
+@pytest.mark.default_cases("h1-unshared")
 @SHARING
 @pytest.mark.parametrize("host", ["h1", "h2"])
 def test_start_after_a_reboot(run: Run, shared: bool, host: str) -> None:

@@ -50,6 +50,7 @@ async def move_to(cluster: SimCluster, head: str) -> None:
     await cluster.attach(head=head)
 
 
+@pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize(
     "kind", long_except(["raid1", "mirror", "thin", "write-back"], "raid1", "write-back")
 )
@@ -92,6 +93,7 @@ def test_head_changes_during_the_move() -> None:
     simulate(body, partial(hosts, 2))
 
 
+@pytest.mark.default_cases("attached")
 @pytest.mark.parametrize("use", ["attached", "detached", "passing-through"])
 def test_rebalancing_leaves_the_copy_on_its_host(use: str) -> None:
     async def body(cluster: SimCluster) -> None:

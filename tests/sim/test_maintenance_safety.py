@@ -154,6 +154,7 @@ def test_empty_waits_and_names_a_single_copy_that_fits_nowhere(force: bool) -> N
     simulate(body, lambda: SimCluster(6, APART))
 
 
+@pytest.mark.default_cases("clone")
 @pytest.mark.parametrize("kind", ["snapshot", "thin", "clone source", "clone"])
 def test_empty_moves_single_copies_with_thin_pools_on_two_hosts(kind: str) -> None:
     async def body(cluster: SimCluster) -> None:

@@ -32,6 +32,7 @@ async def stays_healthy(cluster: SimCluster) -> None:
         await asyncio.sleep(0.1)
 
 
+@pytest.mark.default_cases("leader-0", "follower-1")
 @pytest.mark.parametrize("seed", long_except(range(20), 0, 1))
 @pytest.mark.parametrize("kept", ["leader", "follower", "follower and two new"])
 def test_job_ends_with_a_healthy_cluster_and_a_chosen_leader(kept: str, seed: int) -> None:
@@ -135,6 +136,7 @@ async def cancel(cluster: SimCluster, job: Job, *restored: str) -> None:
     await cluster.create("w")
 
 
+@pytest.mark.default_cases("3")
 @pytest.mark.parametrize("voters", [1, 2, 3])
 def test_single_manager_repairs_while_etcd_is_too_slow(voters: int) -> None:
     async def body(cluster: SimCluster) -> None:

@@ -302,6 +302,7 @@ async def attach_on_leader(cluster: SimCluster) -> tuple[str, ...]:
     return leader, *others
 
 
+@pytest.mark.default_cases("lease ends first-power_cut")
 @pytest.mark.parametrize("fault", ["power_cut", "freeze", "partition"])
 @pytest.mark.parametrize("heartbeat_s", [3.0, 6.0], ids=["session ends first", "lease ends first"])
 def test_volume_of_a_lost_leader_fails_over_within_20_s(

@@ -39,6 +39,7 @@ class OddFor:
         return Fault(FaultKind.ODD)
 
 
+@pytest.mark.default_cases("s1-disks.list", "h1-dm.devices")
 @pytest.mark.parametrize(
     ("host", "point"), [(host, point) for host, points in POINTS.items() for point in points]
 )

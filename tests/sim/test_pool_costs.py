@@ -99,6 +99,7 @@ def test_thin_volume_is_usable_after_few_writes(
     simulate(body, hosts=3 if kind == "raid5" else 2)
 
 
+@pytest.mark.default_cases("raid1-10737418240")
 @pytest.mark.parametrize(
     ("layout", "size_bytes"),
     [
@@ -142,6 +143,7 @@ def test_first_write_after_a_snapshot_writes_one_small_block(
     simulate(body)
 
 
+@pytest.mark.default_cases("plain-1")
 @pytest.mark.parametrize("scale", [1, 10])
 @pytest.mark.parametrize("source", ["plain", "rewritten", "detached"])
 def test_thin_clone_copies_only_the_mapped_data(written: Written, source: str, scale: int) -> None:

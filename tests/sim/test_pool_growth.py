@@ -38,6 +38,7 @@ def hosts_of(cluster: SimCluster) -> set[str]:
     return {disk.node for disk in disks if disk is not None}
 
 
+@pytest.mark.default_cases("2-raid1")
 @pytest.mark.parametrize("layout", [Layout.RAID1, Layout.MIRROR])
 @pytest.mark.parametrize("copies", long_except([2, 3], 2))
 def test_pool_grows_degraded_while_a_host_is_down(copies: int, layout: Layout) -> None:
@@ -72,6 +73,7 @@ def test_thin_volume_grows_degraded_during_maintenance() -> None:
     simulate(body, spacious)
 
 
+@pytest.mark.default_cases("maintenance")
 @pytest.mark.parametrize("is_down", [True, False], ids=["down", "maintenance"])
 def test_first_snapshot_succeeds_without_one_host(is_down: bool) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -252,6 +254,7 @@ DURING_EXTENSION = {
 }
 
 
+@pytest.mark.default_cases("grow-False")
 @pytest.mark.parametrize("thin", long_except([False, True], False))
 @pytest.mark.parametrize("change", long_except(DURING_EXTENSION, "grow", "mirror"))
 def test_volume_is_changed_while_its_pool_is_extended(change: str, thin: bool) -> None:

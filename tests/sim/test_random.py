@@ -7,6 +7,7 @@ from tests.sim.__main__ import STORMS
 from tests.tiers import long_except
 
 
+@pytest.mark.default_cases("2")
 @pytest.mark.parametrize("seed", long_except(range(1, 21), 1, 2))
 def test_random_faults_converge_without_data_loss(seed: int) -> None:
     try:

@@ -41,6 +41,7 @@ async def ends_well(cluster: SimCluster, job: Job) -> Job:
     return job
 
 
+@pytest.mark.default_cases("raid1-attached", "mirror-detached")
 @pytest.mark.parametrize("use", ["attached", "detached"])
 @pytest.mark.parametrize("kind", KINDS)
 def test_new_disks_get_data_without_a_loss_of_redundancy(kind: str, use: str) -> None:
@@ -127,6 +128,7 @@ def test_copies_that_differ_without_a_majority_stay() -> None:
     simulate(body, partial(hosts, 2))
 
 
+@pytest.mark.default_cases("mirror")
 @pytest.mark.parametrize("kind", ["raid1", "mirror", "raid5"])
 def test_cancelling_keeps_the_old_legs(kind: str) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -150,6 +152,9 @@ VICTIMS = ("source", "target", "other-leg", "manager", "head")
 CASES = [(k, v, how) for k in KINDS for v in VICTIMS for how in ("reboots", "is-lost")]
 
 
+@pytest.mark.default_cases(
+    "raid1-source-reboots", "raid5-target-is-lost", "write-back-other-leg-is-lost"
+)
 @pytest.mark.parametrize(
     ("kind", "victim", "how"),
     long_except(
@@ -252,6 +257,7 @@ def test_move_that_always_fails_is_given_up(kind: str) -> None:
     simulate(body, hosts)
 
 
+@pytest.mark.default_cases("detached-raid5")
 @pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "raid5"))
 @pytest.mark.parametrize("use", long_except(["attached", "detached"], "detached"))
 def test_rebalancing_resumes_after_a_database_rebuild(use: str, kind: str) -> None:

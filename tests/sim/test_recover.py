@@ -367,6 +367,7 @@ def test_recovery_without_disk_space_changes_nothing(lost: bool) -> None:
 POINTS = ("store.renew", "store.renew.aside", "store.renew.done")
 
 
+@pytest.mark.default_cases("store.renew.aside")
 @pytest.mark.parametrize("point", POINTS)
 def test_manager_dies_while_it_rebuilds_its_records(point: str) -> None:
     plan = ScriptedFaults({("h1", point, 1): Fault(FaultKind.CRASH)})

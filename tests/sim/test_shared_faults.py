@@ -81,6 +81,7 @@ def _hand_over(plan: _AtStep, kind: str) -> None:
     run(body, reboot_s=20.0)
 
 
+@pytest.mark.default_cases("thin-old-power-cut-one", "thin-new-fail-one", "thin-user-crash-one")
 @sweep
 @pytest.mark.parametrize("fault", [FaultKind.CRASH, FaultKind.POWER_CUT, FaultKind.FAIL])
 @pytest.mark.parametrize("host", ["h1", "h2", "h3", "m"], ids=["old", "new", "user", "manager"])
@@ -111,6 +112,7 @@ class _Trigger:
             self.act()
 
 
+@pytest.mark.default_cases("linear-all-cut-off-dm.flush")
 @pytest.mark.parametrize("point", ["uses.stop", "dm.flush"])
 @pytest.mark.parametrize("how", ["disk-pulled", "all-cut-off"])
 @pytest.mark.parametrize(
@@ -148,6 +150,7 @@ def test_legs_fail_during_a_hand_over(kind: str, how: str, point: str) -> None:
 # --- the head fails ----------------------------------------------------------------------------
 
 
+@pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize("kind", long_except(list(KINDS)[:5], "raid1", "thin"))
 def test_users_outlive_their_head(kind: str) -> None:
     async def body(rig: Rig) -> None:
@@ -501,6 +504,7 @@ def test_errors_of_the_volume_reach_its_programs(host: str) -> None:
 # --- the database is lost ----------------------------------------------------------------------
 
 
+@pytest.mark.default_cases("0.05")
 @pytest.mark.parametrize("moving_s", [None, 0.0, 0.05, 0.2, 0.5])
 def test_uses_survive_a_rebuild_of_the_database(moving_s: float | None) -> None:
     async def body(rig: Rig) -> None:

@@ -33,6 +33,7 @@ from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.cluster import Shape
 
 
+@pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "thin", "raid5"))
 def test_head_changes_under_io(kind: str) -> None:
     async def body(rig: Rig) -> None:
@@ -51,6 +52,7 @@ def test_head_changes_under_io(kind: str) -> None:
     run(body, encryption=Encryption.NONE if "transport" in KINDS[kind] else Encryption.TLS)
 
 
+@pytest.mark.default_cases("two-hosts")
 @pytest.mark.parametrize("shape", [HEADS, TWO_HOSTS], ids=["apart", "two-hosts"])
 def test_head_follows_a_migrating_guest(shape: Shape) -> None:
     async def body(rig: Rig) -> None:
@@ -159,6 +161,7 @@ def test_shared_volume_is_neither_served_nor_cached() -> None:
     run(body)
 
 
+@pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize("kind", ["raid1", "thin"])
 def test_growth_and_rename_reach_all_users(kind: str) -> None:
     async def body(rig: Rig) -> None:

@@ -261,6 +261,7 @@ def counted(cluster: SimCluster) -> list[int]:
     return counts
 
 
+@pytest.mark.default_cases("2")
 @pytest.mark.parametrize("copies", [2, 3])
 def test_adding_hosts_separates_the_copies_so_that_one_may_fail(copies: int) -> None:
     async def body(cluster: SimCluster) -> None:

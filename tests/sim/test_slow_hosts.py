@@ -31,6 +31,7 @@ async def no_rebuild(cluster: SimCluster) -> None:
     assert not {"leg-lost", "leg-in-sync", "leg-replaced"} & set(await cluster.events())
 
 
+@pytest.mark.default_cases("grow-Mirrored")
 @pytest.mark.parametrize("kind", [SimCluster, Mirrored])
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_new_segment_starts_with_all_legs(change: str, kind: type[SimCluster]) -> None:
@@ -47,6 +48,7 @@ def test_a_new_segment_starts_with_all_legs(change: str, kind: type[SimCluster])
 STEPS = [("n2", "exports.ensure_server"), ("n2", "exports.add"), ("n1", "nbd.connect")]
 
 
+@pytest.mark.default_cases("n2-exports.add-SimCluster")
 @pytest.mark.parametrize("kind", long_except([SimCluster, Mirrored], SimCluster))
 @pytest.mark.parametrize(("host", "point"), STEPS)
 def test_attach_and_growth_wait_for_a_slow_leg(

@@ -38,6 +38,7 @@ def made_of(layout: Layout) -> SimCluster:
     return cluster
 
 
+@pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize("layout", [Layout.RAID1, Layout.MIRROR, Layout.LINEAR])
 def test_a_volume_in_use_gets_snapshots(layout: Layout) -> None:
     async def body(cluster: SimCluster) -> None:

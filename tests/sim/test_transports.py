@@ -29,6 +29,7 @@ async def by(cluster: SimCluster, transport: Transport) -> bool:
     return bool(alive) and {path.transport for path in alive} == {transport}
 
 
+@pytest.mark.default_cases("1")
 @pytest.mark.parametrize("copies", [1, 3])
 def test_a_volume_in_use_changes_its_transport_and_back(copies: int) -> None:
     async def body(cluster: SimCluster) -> None:

@@ -107,6 +107,7 @@ class Operations:
         await recover(self.cluster)
 
 
+@pytest.mark.default_cases("0")
 @pytest.mark.parametrize("seed", long_except(range(12), 0, 1))
 def test_no_operation_exposes_old_contents(seed: int) -> None:
     rng = random.Random(seed)
