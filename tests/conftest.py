@@ -14,12 +14,15 @@ import pytest
 from hypothesis import HealthCheck, settings
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
+from xdist.workermanage import WorkerController
 
 from tests.rewriting import fixture_modules
+from tests.tiers import mark_further_cases
 
 ROOT = Path(__file__).resolve().parent.parent
 VAGRANT = ROOT / "tests/vagrant"
 SHARED_CLUSTER = "tests/cluster"
+SLOW_PATHS = ("tests/cockpit/", "tests/sim/", "tests/test_house.py")
 IN_CI = os.environ.get("CI", "").lower() in {"1", "true", "yes"}
 PACKAGE_LIMIT_S = 900
 
@@ -55,6 +58,14 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)  # pytest-asyncio replaces the items
+def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+    cases = yield
+    if cases and isinstance(cases, list):
+        mark_further_cases(cases)
+    return cases
 
 
 @pytest.fixture(scope="session")
@@ -101,6 +112,13 @@ class FileScheduling(LoadFileScheduling):
         file = super()._split_scope(nodeid)
         folder = file.rpartition("/")[0]
         return folder if folder == SHARED_CLUSTER else file
+
+    def _assign_work_unit(self, node: WorkerController) -> None:
+        """Assigns slow files first, so that the workers finish together, and otherwise goes by
+        path. xdist's order mixes the packages, which restarts their fixtures for each file."""
+        first = min(self.workqueue, key=lambda scope: (not scope.startswith(SLOW_PATHS), scope))
+        self.workqueue.move_to_end(first, last=False)
+        super()._assign_work_unit(node)
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> FileScheduling | None:

@@ -34,6 +34,7 @@ def guest(size_bytes: int = ODD_BYTES, **more: object) -> requests.CreateVolume:
     return requests.CreateVolume(name="v", size_bytes=size_bytes, for_guest=True, **more)
 
 
+@pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize("kind", long_except(KINDS, "raid1", "thin"))
 def test_size_stays_exact_through_growth_snapshots_and_clones(kind: str) -> None:
     async def body(cluster: SimCluster) -> None:

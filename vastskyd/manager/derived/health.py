@@ -4,6 +4,7 @@ from enum import StrEnum
 
 from vastskyd.manager.derived.fault_tolerance import needed_legs
 from vastskyd.manager.rules.attachment import detached_repair
+from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_health import disk_warnings
 from vastskyd.manager.rules.legs.redundancy import is_lost
 from vastskyd.manager.rules.legs.scrub import undecided
@@ -174,6 +175,8 @@ def _segment_health(
         if len(good) < volume.copies_of(segment):
             return _lacking_legs(context, volume, segment)
         return _complete_health(context, volume, segment, own)
+    if segment.unreadable:
+        return Health.DEGRADED, suspension_note(context, volume, segment)
     filling = [
         e for e in missing if e in statuses and statuses[e].condition is LegCondition.RECOVERING
     ]

@@ -13,6 +13,7 @@ from vastskyd.manager.rules.attachment.detached_repair import repair_detached
 from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
 from vastskyd.manager.rules.attachment.services import record_file_systems
 from vastskyd.manager.rules.attachment.states import follow_attachments
+from vastskyd.manager.rules.attachment.unreadable_sources import suspend_failed_rebuilds
 from vastskyd.manager.rules.attachment.uses import follow_shared_attach_jobs, follow_uses
 from vastskyd.manager.rules.creation import finish_creations, record_headers
 from vastskyd.manager.rules.hosts.disk_discovery import follow_candidates
@@ -152,6 +153,7 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
     Phase.ATTACHMENTS: (
         follow_caches,
         restart_after_cache_loss,
+        suspend_failed_rebuilds,
         fail_over,
         follow_maintenance,
         follow_attachments,
