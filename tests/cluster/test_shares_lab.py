@@ -247,8 +247,8 @@ def test_writes_and_locks_survive_a_power_cut_and_the_way_back(cluster: Cluster)
         wait_until_served(cluster, share.name, head)
         keep_writing(writers)
         start_s = share.start_s(cluster[head])
-        # An emulated CPU alone needs the whole limit to start the servers.
-        excused_s = start_s if cluster[head].machine.accel == "tcg" else 0.0
+        # Without KVM, a guest can need the whole limit to start the servers.
+        excused_s = start_s if cluster[head].machine.accel != "kvm" else 0.0
         for protocol, writer in writers.items():
             delay_s = resumption_s(share, writer)
             delays_s[head, protocol] = delay_s - excused_s

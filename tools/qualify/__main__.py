@@ -3,6 +3,7 @@
 import argparse
 import json
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -48,9 +49,10 @@ def collect_guest_tests() -> plan.Inventory:
 
 def rotating_host_jobs(seed: int) -> list[Job]:
     long = ["-m", "long and not lab", "-v", "--tb=short", "--durations=10", f"--share={seed}"]
-    jobs = [Job("long", [*plan.PYTEST, *long], 1)]
+    jobs = [Job("long", [*plan.PYTEST, *long], plan.HOST_CORES)]
     if only := [f"--only={mutant.name}" for mutant in MUTANTS if in_share(mutant.name, seed)]:
-        jobs.append(Job("mutants", [sys.executable, "-m", "tools.mutants", "--lab", *only], 1))
+        command = [sys.executable, "-m", "tools.mutants", "--lab", *only]
+        jobs.append(Job("mutants", command, plan.HOST_CORES))
     return jobs
 
 
@@ -96,9 +98,9 @@ def main() -> int:
     tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, options.seed)]
     jobs = [
         Job("default", [*plan.PYTEST, "-n", str(min(CORES, 8)), "--dist", "loadfile"], CORES),
-        *plan.guest_jobs(inventory, tests, has_uml),
         *rotating_host_jobs(options.seed),
-        Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], 1),
+        *plan.guest_jobs(inventory, tests, has_uml),
+        Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], plan.HOST_CORES),
     ]
     names = [job.name for job in jobs]
     for pattern in options.only:
@@ -118,6 +120,8 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # background jobs ignore it
     try:
         sys.exit(main())
     except KeyboardInterrupt:

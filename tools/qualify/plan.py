@@ -1,5 +1,6 @@
 """Decides which guest tests run, on which kernel, and in which jobs."""
 
+import math
 import posixpath
 import sys
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,12 +12,15 @@ from tools.qualify.shares import SHARED_CLUSTER, file_of, guest_share, uses_shar
 from tools.releases.history import RELEASES
 
 Inventory = Mapping[str, Sequence[str]]
-"""The markers of each guest test, in the order of collection."""
+"""The markers and fixtures of each guest test, in the order of collection."""
 
 PYTEST = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "tools.qualify.shares")
 CONTRACTS = "tests/contract/"
 UPGRADES = "tests/cluster/releases/"
 UPGRADED_RELEASES = list(RELEASES)[-2:]
+FAULT_MATRIX = "fault-matrix"
+UML_CORES, QEMU_CORES, HOST_CORES = 0.6, 1.3, 0.7
+"""Estimated loads. Guests spend much of a test waiting for timeouts."""
 
 
 def select(inventory: Inventory, scenario: str) -> list[str]:
@@ -51,7 +55,15 @@ def kernels_for(test: str, markers: Sequence[str], has_uml: bool) -> list[str]:
     return [UML if on_uml else STABLE]
 
 
-def _job_name(test: str) -> str:
+def _cores(name: str, kernel: str) -> float:
+    if name == FAULT_MATRIX:
+        return math.inf  # it measures reaction times
+    return UML_CORES if kernel == UML and name != "mixed-kernels" else QEMU_CORES
+
+
+def _job_name(test: str, needs: Sequence[str]) -> str:
+    if "rows" in needs:
+        return FAULT_MATRIX
     if test.startswith(CONTRACTS):
         return "contract-" + test.partition("[")[2].rstrip("]")
     if uses_shared_cluster(test):
@@ -65,12 +77,12 @@ def guest_jobs(inventory: Inventory, tests: Iterable[str], has_uml: bool) -> lis
     groups: dict[tuple[str, str], list[str]] = {}
     for test in filter(set(tests).__contains__, inventory):
         for kernel in kernels_for(test, inventory[test], has_uml):
-            groups.setdefault((_job_name(test), kernel), []).append(test)
+            groups.setdefault((_job_name(test, inventory[test]), kernel), []).append(test)
     return [
         Job(
             f"{name}@{kernel}",
-            [*PYTEST, "-m", "lab", "-v", "--tb=short", "--durations=0", *group],
-            cores=1 if kernel == UML else 2,
+            [*PYTEST, "-m", "lab", "-v", "--tb=short", "--durations=0", "-rA", *group],
+            cores=_cores(name, kernel),
             environment={"VASTSKY_LAB_KERNEL": kernel},
         )
         for (name, kernel), group in sorted(groups.items(), key=lambda each: -len(each[1]))

@@ -50,7 +50,7 @@ def guest_share(tests: Iterable[str], covered: set[str], seed: int) -> list[str]
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--share", type=int, metavar="SEED", help="run the share of this seed")
-    parser.addoption("--inventory", type=Path, help="write the tests and their markers as JSON")
+    parser.addoption("--inventory", type=Path, help="write the tests and their needs as JSON")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -61,5 +61,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def pytest_collection_finish(session: pytest.Session) -> None:
     if path := session.config.getoption("inventory"):
-        found = {item.nodeid: [mark.name for mark in item.iter_markers()] for item in session.items}
+        found = {
+            item.nodeid: [*(mark.name for mark in item.iter_markers()), *item.fixturenames]
+            for item in session.items
+        }
         path.write_text(json.dumps(found))

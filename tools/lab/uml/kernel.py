@@ -19,6 +19,10 @@ from .kernel_options import OPTIONS
 SOURCE = f"linux-source/{SUITE}-backports"
 BUILD_TOOLS = {name: name for name in ("gcc", "make", "flex", "bison", "bc")}
 BUILD_TOOLS["/usr/include/stdio.h"] = "libc6-dev"
+# The kernel hides its own image from the disks' server, which then rejects a write of the zero
+# page. That range of the shared memory holds zeros, so it is shared too.
+DRIVER = "arch/um/drivers/virtio_uml.c"
+HIDDEN, SHARED = "reserved = uml_reserved - uml_physmem;", "reserved = 0;"
 
 
 def ensure_uml_kernel() -> Path:
@@ -26,7 +30,7 @@ def ensure_uml_kernel() -> Path:
     gets a newer kernel from the backports."""
     (release,) = (ensure_kernel(BACKPORTS) / "modules").iterdir()
     text = "building User Mode Linux (about 12 minutes on two cores, once)"
-    return build_once("uml", digest(release.name, *OPTIONS), text, _build)
+    return build_once("uml", digest(release.name, SHARED, *OPTIONS), text, _build)
 
 
 def _build(work: Path) -> None:
@@ -36,9 +40,17 @@ def _build(work: Path) -> None:
     (archive,) = packages.glob("usr/src/linux-source-*.tar.xz")
     source.mkdir()
     run_host(["tar", "-C", source, "--strip-components=1", "-xf", archive], BUILD_LIMIT_S)
+    _share_zero_page(source / DRIVER)
     compile_kernel(source, work)
     shutil.rmtree(packages)
     shutil.rmtree(source)
+
+
+def _share_zero_page(driver: Path) -> None:
+    text = driver.read_text()
+    if text.count(HIDDEN) != 1:
+        raise LabError(f"{DRIVER} has changed; adapt tools/lab/uml/kernel.py")
+    driver.write_text(text.replace(HIDDEN, SHARED))
 
 
 def compile_kernel(source: Path, target: Path) -> None:
