@@ -34,7 +34,7 @@ FEATURES = {
     "Disk classes, rebalancing and local copies": ["alone/test_placement_lab.py"],
     "Scrubbing, SMART monitoring and automatic evacuation": [
         "test_scrub_lab.py::test_of_three_copies_the_majority_is_right",
-        "alone/test_smart_lab.py",
+        "alone/test_failing_disks_lab.py",
     ],
     "A command line with JSON output, a D-Bus API, a Cockpit page and Prometheus metrics": [
         "test_cockpit_lab.py::test_all_interfaces_report_a_lost_host",
