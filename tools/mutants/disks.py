@@ -30,7 +30,7 @@ MUTANTS = (
         "disks-refused-for-ever",
         "a leg is filled again and again although its disk refuses the same write each time",
         "vastskyd/head/leg_monitor.py",
-        ("watched.broken or watched.refused_s is not None", "watched.broken"),
+        ("not watched.aborted or now_s - watched.refused_s >= _VERDICT_S", "False"),
         "tests/sim/test_cluster.py::test_bad_block_fails_only_its_extent",
     ),
     # --- descriptions ----------------------------------------------------------------------
