@@ -63,7 +63,7 @@ class _Session:
             if new:
                 self.connection.execute("PRAGMA auto_vacuum = INCREMENTAL")
             for pragma in _PRAGMAS:
-                self.connection.execute(f"PRAGMA {pragma}")
+                self.connection.execute(f"PRAGMA {pragma}").fetchall()  # it commits after its row
             self.connection.create_function("entry_end", 3, entry_end, deterministic=True)
         except sqlite3.Error:
             self.connection.close()
