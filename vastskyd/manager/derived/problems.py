@@ -36,7 +36,7 @@ from vastskyd.model.cluster.records import (
     Severity,
     Volume,
 )
-from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT
+from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
 from vastskyd.model.times import format_duration
 
 UNREACHABLE_NOTICE_S = 3.0
@@ -166,7 +166,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
             more = f" and {len(locked) - 1} more" if locked[1:] else ""
             message = f" lacks key {first.key_id}, and cannot unlock volume {first.name}{more}"
             yield problem("key-missing", message, load_hint(node.id))
-        if names := alignment.volumes_at_risk(context, node.id):
+        is_affected = Capability.ALIGNMENT in node_status.lacks
+        if is_affected and (names := alignment.volumes_at_risk(context, node.id)):
             more = f" and {len(names) - 1} more" if names[1:] else ""
             message = f": its kernel {ALIGNMENT_FAULT}, which can hang volume {names[0]}{more}"
             yield problem("kernel-unsafe", message, f"use other heads, or {ALIGNMENT_HINT}")

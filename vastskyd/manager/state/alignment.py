@@ -30,9 +30,7 @@ def copy_obstacle(context: PlanningContext, volume: Volume) -> str:
 
 
 def volumes_at_risk(context: PlanningContext, head: NodeId) -> list[str]:
-    """Returns the names of the volumes that the head uses or stands by for, but should not."""
-    if context.node_status[head].has(Capability.ALIGNMENT):
-        return []
+    """Returns the names of the volumes that an affected head should not use or stand by for."""
     volumes, indexes = context.records.volumes, context.records.indexes
     ids = {v for v in indexes.attached_on.get(head, ()) if copy_obstacle(context, volumes[v])}
     ids.update(indexes.standby_for.get(head, ()), indexes.used_on.get(head, ()))
