@@ -123,7 +123,7 @@ ONE: list[tuple[str, str]] = [
     ("timeouts = 3", "1: timeouts cannot be 3; write a table: [timeouts]"),
     ("[[timeouts]]", "1: timeouts cannot be [{}]; write a table: [timeouts]"),
     ("[port]", "1: port cannot be {}; write a TCP port"),
-    ("timeouts = {\nheartbeat_s = 1}", "not TOML"),
+    ("timeouts = {\nheartbeat_s = 1", "not TOML"),
     ("timeouts = { heartbeat_s = 0 }", "1: timeouts.heartbeat_s cannot be 0; write seconds"),
     ("roles = []", "1: roles cannot be []; write a list"),
     ('roles = "head"', '1: roles cannot be "head"; write a list of'),

@@ -108,7 +108,7 @@ def test_other_messages_are_refused(message: Any) -> None:
         b"\x94\x00\x01\xa4ping\x90\x00",  # bytes after the message
         b"\x91" * 100_000 + b"\xc0",  # nested too deeply for any stack
         b"\xdd\xff\xff\xff\xff" + b"\x00" * 1000,  # four thousand million elements
-        b"\x94\x00\x01\xa4ping" + b"\x91" * 100_000 + b"\xc0",
+        b"\x94\x00\x01\xa4ping" + b"\x91" * 1_000_000 + b"\xc0",
     ],
 )
 def test_hostile_bytes_are_refused(payload: bytes) -> None:
