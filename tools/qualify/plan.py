@@ -19,8 +19,8 @@ CONTRACTS = "tests/contract/"
 UPGRADES = "tests/cluster/releases/"
 UPGRADED_RELEASES = list(RELEASES)[-2:]
 FAULT_MATRIX = "fault-matrix"
-UML_CORES, QEMU_CORES, HOST_CORES = 0.6, 1.3, 0.7
-"""Estimated loads. Guests spend much of a test waiting for timeouts."""
+UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
+"""Two cores carry two jobs, of which one may use QEMU. More than that starves the guests."""
 
 
 def select(inventory: Inventory, scenario: str) -> list[str]:
@@ -73,12 +73,12 @@ def _job_name(test: str, needs: Sequence[str]) -> str:
 
 
 def guest_jobs(inventory: Inventory, tests: Iterable[str], has_uml: bool) -> list[Job]:
-    """Returns one job for each set of guests and kernel, those with the most tests first."""
+    """Returns one job for each set of guests and kernel, the heaviest first."""
     groups: dict[tuple[str, str], list[str]] = {}
     for test in filter(set(tests).__contains__, inventory):
         for kernel in kernels_for(test, inventory[test], has_uml):
             groups.setdefault((_job_name(test, inventory[test]), kernel), []).append(test)
-    return [
+    jobs = [
         Job(
             f"{name}@{kernel}",
             [*PYTEST, "-m", "lab", "-v", "--tb=short", "--durations=0", "-rA", *group],
@@ -87,3 +87,4 @@ def guest_jobs(inventory: Inventory, tests: Iterable[str], has_uml: bool) -> lis
         )
         for (name, kernel), group in sorted(groups.items(), key=lambda each: -len(each[1]))
     ]
+    return sorted(jobs, key=lambda job: -job.cores)

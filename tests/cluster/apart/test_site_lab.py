@@ -62,6 +62,8 @@ class Site(Cluster):
         self.ctl(f"volume attach vm {THIRD} --also", JOB_S)
         share = f"--address {SHARE_ADDRESS}/64 --nfs {PREFIX}/64 --head {LEADER} --standby {SECOND}"
         self.ctl(f"share create docs 32M {share}", JOB_S)
+
+    def schedule_backups(self):
         target = f"/var/backups/vastsky --head {SECOND} --generate-password"
         self.ctl(f"backup target add local {target}", JOB_S)
         self.ctl("backup schedule secret --every 5m --keep-last 2", JOB_S)
@@ -91,17 +93,24 @@ class Site(Cluster):
 
 
 @pytest.fixture(scope="module")
-def site(debs):
-    with Lab(memory_mib=768) as lab:
-        hosts = Ipv6Hosts(lab, heads=NAMES, stores=())
-        plan = {name: [Disk(DISK, 512 * MIB, volatile=True)] for name in NAMES}
-        lab.up(plan, debs, hosts.prepare)
-        unite(hosts, DISK, encryption="tls")
-        made = Site(lab, hosts)
-        made.ctl(f"cluster set --manager {' --manager '.join(NAMES)}", JOB_S)
-        made.create_volumes()
-        made.start_writers()
+def lab():
+    """A fixture of its own, so that the journals can be collected if the set-up fails."""
+    with Lab(memory_mib=768) as made:
         yield made
+
+
+@pytest.fixture(scope="module")
+def site(lab, debs):
+    hosts = Ipv6Hosts(lab, heads=NAMES, stores=())
+    plan = {name: [Disk(DISK, 512 * MIB, volatile=True)] for name in NAMES}
+    lab.up(plan, debs, hosts.prepare)
+    unite(hosts, DISK, encryption="tls")
+    made = Site(lab, hosts)
+    made.ctl(f"cluster set --manager {' --manager '.join(NAMES)}", JOB_S)
+    made.create_volumes()
+    made.schedule_backups()
+    made.start_writers()
+    return made
 
 
 def test_leader_loses_power(site):
