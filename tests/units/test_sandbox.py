@@ -91,7 +91,7 @@ OPEN = {
         "CapabilityBoundingSet_CAP_SYS_PTRACE",
         "RestrictSUIDSGID",
     },
-    "vastsky-net@.service": NETWORK_STEP_OPEN,
+    "vastsky-net@.service": NETWORK_STEP_OPEN | {"IPAddressDeny"},
     "vastsky-address@.service": NETWORK_STEP_OPEN
     | {
         "CapabilityBoundingSet_CAP_NET_BIND_SERVICE_BROADCAST_RAW",

@@ -109,7 +109,7 @@ def site(lab, debs):
     made.ctl(f"cluster set --manager {' --manager '.join(NAMES)}", JOB_S)
     made.create_volumes()
     made.schedule_backups()
-    made.start_writers()
+    made.start_writers()  # last, so that the share's announcements do not hide a failed discovery
     return made
 
 
