@@ -30,7 +30,7 @@ EXPOSURE_MOST = {
     "vastsky-tickle@.service": 21,
     "vastsky-sync@.service": 17,
     "vastsky-mount@.service": 47,
-    "vastsky-net@.service": 41,
+    "vastsky-net@.service": 42,
     "vastsky-nfs@.service": 49,
     "vastsky-address@.service": 48,
     "vastsky-etcd.service": 12,
@@ -303,3 +303,8 @@ def test_file_path_is_passed_verbatim() -> None:
         (line,) = [e for e in _lines("vastsky-file@.service") if e.startswith(f"{key}=")]
         assert line.startswith(f"{key}=:/")
         assert line.endswith(" %f")
+
+
+def test_creator_of_network_namespaces_has_no_ip_filter() -> None:
+    """The filter would also drop the namespace's IPv6 neighbour advertisements."""
+    assert "\nIPAddressDeny=" not in (UNITS / "vastsky-net@.service").read_text()
