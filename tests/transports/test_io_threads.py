@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import msgspec
@@ -99,7 +100,10 @@ class Writer:
 
     def __init__(self, client: NbdClient, block: int) -> None:
         self.block, self.acknowledged = block, 0
-        self.task = asyncio.create_task(asyncio.to_thread(self._write, client))
+        # A failed TLS write can leave an error in its thread, so no thread is used twice.
+        thread = ThreadPoolExecutor(1)
+        self.task = asyncio.wrap_future(thread.submit(self._write, client))
+        thread.shutdown(wait=False)
 
     def _write(self, client: NbdClient) -> None:
         with contextlib.closing(client), contextlib.suppress(RefusedError):
