@@ -9,7 +9,7 @@ from tests.sim.parity import fill, hosts_of, parity_cluster
 from tests.sim.refusing import refuse_writes
 from tests.sim.shapes import simulate
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import FailureDomain, Layout, Role
 from vastskyd.model.units import MIB
 
 BAD = 3
@@ -74,3 +74,25 @@ def test_a_write_error_on_the_last_copy_is_reported_and_suspends_no_rebuild() ->
         await cluster.until("it is rebuilt", 60, cluster.redundant)
 
     simulate(body, lambda: parity_cluster(0, 2))
+
+
+def test_a_rebuild_onto_another_disk_of_the_head_stays_suspended() -> None:
+    async def body(cluster: SimCluster) -> None:
+        host = cluster.world.hosts["n1"]
+        host.kernel.read_error_breaks_raid1 = True
+        await cluster.create("v", 8 * MIB)
+        await cluster.attach("v", "n1")
+        await fill(cluster)
+        state = cluster.state()
+        source, lost = (state.extents[each] for each in cluster.state_of("v").segments[0].in_sync())
+        (media,) = (each for each in host.media if each.serial == state.disks[source.disk].serial)
+        media.unreadable[data_grain(source) + BAD] = None
+        host.pull(state.disks[lost.disk].serial)
+        await cluster.until("it is reported", 700, lambda: shows(cluster, "only copy, on n1"))
+        await asyncio.sleep(60)
+        assert (await cluster.events()).count("source-unreadable") == 1
+        assert await cluster.checker.write("n1", "v", BAD)
+        await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID1))
+        await cluster.until("it is rebuilt", 60, cluster.redundant)
+
+    simulate(body, lambda: SimCluster(0, {"n1": (tuple(Role), 3)}, copies_apart=FailureDomain.DISK))

@@ -231,6 +231,7 @@ class LegSpec(SparseRecord):
         "expected": 2,
         "suspect": 2,
         "write_back": 2,
+        "suspended": 3,
     }
 
     extent: ExtentId
@@ -262,6 +263,8 @@ class LegSpec(SparseRecord):
     """A head that stopped uncleanly may have dropped the leg unnoticed (quorum.has_all_writes)."""
     write_back: bool = False
     """Connect in write-back mode."""
+    suspended: bool = False
+    """The leg must not be rebuilt, even if it is on a disk of the head."""
 
 
 class LayoutChangeSpec(SparseRecord):
