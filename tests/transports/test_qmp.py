@@ -68,9 +68,10 @@ async def test_answer_after_events() -> None:
         assert await ask(path) == [1]
 
 
-async def test_answer_after_a_stale_greeting() -> None:
+@pytest.mark.parametrize("stale", [GREETING, b'{"event": "BLOCK_EXPORT_DELETED"}\r\n'])
+async def test_answer_after_a_stale_message(stale: bytes) -> None:
     async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(GREETING + GREETING)
+        writer.write(stale + GREETING)
         for number in (1, 2):
             await reader.readline()
             writer.write(b'{"id": %d, "return": [%d]}\r\n' % (number, number))

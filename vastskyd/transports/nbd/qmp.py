@@ -101,10 +101,12 @@ class Qmp:
         return None if self._writer.is_closing() else self.pid
 
     async def greet(self) -> None:
-        """Waits for the greeting."""
-        greeting = await self._message()
+        """Waits for the greeting, which an event for the previous client can precede."""
+        for _ in range(_EVENTS_MAX):
+            if "event" not in (greeting := await self._message()):
+                break
         if "QMP" not in greeting:
-            raise QmpProtocolError("the greeting is not QMP's")
+            raise QmpProtocolError(f"the greeting is not QMP's: {str(greeting)[:200]}")
 
     async def close(self) -> None:
         self._writer.close()
