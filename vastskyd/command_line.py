@@ -17,12 +17,16 @@ def main() -> None:
     """
     parser = _parser()
     arguments = parser.parse_args()
+    own = {"simulate", "command", "hosts", "disk_size", "no_cluster"}
     if arguments.simulate:
-        if {name for name, value in vars(arguments).items() if value} - {"simulate", "command"}:
+        if {name for name, value in vars(arguments).items() if value} - own:
             parser.error("--simulate cannot be combined with other options")
         from vastskyd.simulator.live.main import simulate  # noqa: PLC0415 — see above
 
-        sys.exit(simulate(arguments.command))
+        hosts, size = arguments.hosts or "3", arguments.disk_size or "128G"
+        sys.exit(simulate(arguments.command, hosts, size, founded=not arguments.no_cluster))
+    if arguments.hosts or arguments.disk_size or arguments.no_cluster:
+        parser.error("--hosts, --disk-size and --no-cluster need --simulate")
     if arguments.command:
         parser.error(f"unrecognized arguments: {' '.join(arguments.command)}")
     if arguments.install_system_files or arguments.remove_system_files:
@@ -92,7 +96,11 @@ def _parser() -> argparse.ArgumentParser:
         action="store_true",
         help="try Vastsky on a simulated cluster, without root: start a shell, or run -- COMMAND",
     )
-    parser.add_argument("command", nargs="*", metavar="COMMAND", help="only with --simulate")
+    group = parser.add_argument_group("with --simulate")
+    group.add_argument("--hosts", metavar="N|NAME,...", help="the hosts (default: 3)")
+    group.add_argument("--disk-size", metavar="SIZE", help="the size of each disk (default: 128G)")
+    group.add_argument("--no-cluster", action="store_true", help="start before `cluster init`")
+    group.add_argument("command", nargs="*", metavar="COMMAND", help="run it instead of a shell")
     parser.add_argument("--version", action="version", version=f"vastskyd {__version__}")
     return parser
 

@@ -10,8 +10,9 @@ from typing import Any, TypeVar
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import FailureDomain, Role
-from vastskyd.model.errors import FailedError, UnreachableError
+from vastskyd.model.cluster.records import JOINING_ROLES, FailureDomain, Role
+from vastskyd.model.errors import FailedError, InvalidError, UnreachableError
+from vastskyd.model.ids import node_id
 from vastskyd.model.record import Record
 from vastskyd.model.units import GIB
 from vastskyd.node.cluster_node import ClusterNode, Tuning
@@ -24,16 +25,25 @@ T = TypeVar("T")
 R = TypeVar("R", bound=Record)
 
 ALL_ROLES = (Role.MANAGER, Role.STORAGE, Role.HEAD)
-THREE_HOSTS: Shape = {
-    "host1": (ALL_ROLES, 2),
-    "host2": ((Role.STORAGE, Role.HEAD), 2),
-    "host3": ((Role.STORAGE, Role.HEAD), 2),
-}
+_HOSTS_MAX = 16
 DISK_BYTES = 128 * GIB
 POLICY = Policy(rebuild_delay_s=30.0)
 _TUNING = Tuning(leg_timeout_s=3.0, smart_interval_s=10.0, allowed_units=("my-db.service",))
 _START_TIMEOUT_S = 60.0
 _POLL_S = 0.02
+
+
+def shape_of(hosts: str) -> Shape:
+    """Parses a number of hosts, or their names. The first one is the manager."""
+    names = hosts.split(",")
+    if hosts.isdecimal():
+        names = [f"host{number + 1}" for number in range(int(hosts[:3]))]
+    if not 0 < len(names) == len(set(names)) <= _HOSTS_MAX:
+        raise InvalidError(f"--hosts takes 1 to {_HOSTS_MAX} different hosts")
+    return {node_id(name): (ALL_ROLES if name == names[0] else JOINING_ROLES, 2) for name in names}
+
+
+THREE_HOSTS = shape_of("3")
 
 
 class _FastDisks(FakeDisks):
@@ -42,8 +52,8 @@ class _FastDisks(FakeDisks):
     async def _wipe(self, block: DiskBlock, first: int, count: int) -> None:
         media = block.media
         await self._clear(block, first)
-        for grain in range(first, first + count):
-            if grain in media.data or grain in media.meta:
+        for grain in sorted({*media.data, *media.meta}):
+            if first <= grain < first + count:
                 media.clear(grain)
         media.flush()
 
@@ -53,7 +63,12 @@ class LiveCluster(DaemonCluster):
     numbers of unplugged disks to their host and medium."""
 
     def __init__(
-        self, shape: Shape, name: str, copies_apart: FailureDomain, changed: Callable[[], None]
+        self,
+        shape: Shape,
+        name: str,
+        copies_apart: FailureDomain,
+        changed: Callable[[], None],
+        disk_bytes: int = DISK_BYTES,
     ) -> None:
         world = World(seed=1, restart_s=1.0)
         world.tracing = False
@@ -61,7 +76,7 @@ class LiveCluster(DaemonCluster):
         self.changed = changed
         self.pulled: dict[str, tuple[str, FakeMedia]] = {}
         super().__init__(
-            world, shape, policy=POLICY, tuning=_TUNING, disk_bytes=DISK_BYTES, name=name,
+            world, shape, policy=POLICY, tuning=_TUNING, disk_bytes=disk_bytes, name=name,
             copies_apart=copies_apart,
         )  # fmt: skip
 

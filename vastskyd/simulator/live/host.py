@@ -13,7 +13,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.simulator.cluster import CLUSTER, Shape
 from vastskyd.simulator.faults import DaemonCrash
-from vastskyd.simulator.live.cluster import ALL_ROLES, THREE_HOSTS, LiveCluster
+from vastskyd.simulator.live.cluster import ALL_ROLES, DISK_BYTES, THREE_HOSTS, LiveCluster
 from vastskyd.simulator.live.loop import PacedLoop, in_thread
 
 T = TypeVar("T")
@@ -28,8 +28,14 @@ class SimulatedHost:
     disks are enrolled; otherwise `init` creates it."""
 
     def __init__(
-        self, shape: Shape = THREE_HOSTS, *, founded: bool = True, speed: float = 1.0
+        self,
+        shape: Shape = THREE_HOSTS,
+        *,
+        founded: bool = True,
+        speed: float = 1.0,
+        disk_bytes: int = DISK_BYTES,
     ) -> None:
+        self._disk_bytes = disk_bytes
         self._shape = shape
         self._founded = founded
         self._cluster: LiveCluster | None = None
@@ -69,7 +75,9 @@ class SimulatedHost:
             raise ConflictError(f"this host is already a node of {self._cluster.name}")
         if not request.dry_run:
             apart = FailureDomain.DISK if request.single else FailureDomain.HOST
-            self._cluster = LiveCluster(self._shape, request.name, apart, self._refresh_view)
+            self._cluster = LiveCluster(
+                self._shape, request.name, apart, self._refresh_view, self._disk_bytes
+            )
             await self._cluster.wait_for_disks()
         return views.Initialised(
             cluster=CLUSTER,

@@ -7,14 +7,15 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 
-from vastskyd.model.errors import VastskyError
+from vastskyd.model.errors import InvalidError, VastskyError
+from vastskyd.model.units import GIB, TIB, parse_size
 from vastskyd.simulator.live import hardware
-from vastskyd.simulator.live.cluster import POLICY
+from vastskyd.simulator.live.cluster import POLICY, shape_of
 from vastskyd.simulator.live.session import Session, open_session
 from vastskyd.simulator.live.tour import run_tour
 
 _NOTICE = """\
-Simulated Vastsky cluster of three hosts. vastskyd and vastskyctl are real;
+Simulated Vastsky cluster. vastskyd and vastskyctl are real;
 disks, kernels and the network are simulated, so nothing can be mounted."""
 
 _GUIDE = f"""\
@@ -33,7 +34,7 @@ Simulated hardware:
 """
 
 _HELP = f"""\
-usage: vastskyd --simulate [-- COMMAND [ARGUMENT...]]
+usage: vastskyd --simulate [--hosts N] [--disk-size SIZE] [-- COMMAND [ARGUMENT...]]
 
 Runs COMMAND against a new cluster and exits with its status. Without COMMAND,
 starts a shell, or a short tour if there is no terminal. Root is not required.
@@ -53,14 +54,16 @@ _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _STOP_TIMEOUT_S = 5.0
 
 
-def simulate(command: Sequence[str]) -> int:
+def simulate(command: Sequence[str], hosts: str, disk_size: str, *, founded: bool) -> int:
     """Returns the exit status."""
     if command and command[0] in ("-h", "--help"):
         print(_HELP, end="")
         return 0
     _handle(_STOP_SIGNALS, _exit)
     try:
-        with open_session() as session:
+        if not GIB <= (disk_bytes := parse_size(disk_size)) <= 32 * TIB:
+            raise InvalidError("--disk-size takes 1G to 32T")
+        with open_session(shape=shape_of(hosts), disk_bytes=disk_bytes, founded=founded) as session:
             try:
                 return _run(session, command)
             finally:
@@ -86,7 +89,8 @@ def _run(session: Session, command: Sequence[str]) -> int:
     else:
         print(_NOTICE)
         run_tour(session)
-    for failure in session.host.do(lambda cluster: cluster.world.failures[:5]):
+    has_cluster = session.host.local().node
+    for failure in session.host.do(lambda each: each.world.failures[:5]) if has_cluster else ():
         print(f"vastskyd: internal error, please report it: {failure}", file=sys.stderr)
         status = status or 1
     return status

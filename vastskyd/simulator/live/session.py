@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Iterator
 from logging.handlers import RotatingFileHandler
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from vastskyd.cli.simulation import VARIABLE
 from vastskyd.model.errors import DeniedError
@@ -31,14 +31,14 @@ class Session(NamedTuple):
 
 
 @contextlib.contextmanager
-def open_session(speed: float = 1.0) -> Iterator[Session]:
+def open_session(speed: float = 1.0, **host_options: Any) -> Iterator[Session]:
     """Runs a cluster during the context. All its files are in a private temporary directory."""
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vastsky-sim-")))
         _write_programs(directory / "bin")
         address = stack.enter_context(private_bus(directory))
         stack.enter_context(_logging_to(directory / "vastskyd.log"))
-        host = stack.enter_context(SimulatedHost(speed=speed).running())
+        host = stack.enter_context(SimulatedHost(speed=speed, **host_options).running())
         service = stack.enter_context(Service(host, address).running())
 
         async def execute(words: list[str]) -> str:
