@@ -19,6 +19,7 @@ from vastskyd.dbus.server import serve
 
 Run = Callable[..., Result]
 START_S = HANG_LIMIT_S
+CHANGED = '{\n  "changed": true\n}\n'
 
 
 def runner() -> CliRunner:

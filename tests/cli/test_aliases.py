@@ -35,7 +35,7 @@ def test_aliases_name_existing_commands() -> None:
     assert {command for words in aliases._BY_GROUP.values() for command in words.values()} <= {
         command for _, _, command in ALIASES
     }
-    assert set(aliases._ABSENT) <= set(main.commands)
+    assert set(aliases._ABSENT) <= {*main.commands, "key"}
 
 
 @pytest.mark.usefixtures("cluster")
@@ -53,7 +53,9 @@ SUGGESTIONS = [
     ("volume enrol", "`vastskyctl disk enrol`"),
     ("list", "`vastskyctl volume list`"),
     ("ls", "`vastskyctl disk list`"),
-    ("objects set media --locations 2", "`vastskyctl objects change STORE`"),
+    ("objects set media", "`vastskyctl objects change STORE`"),
+    ("cluster key list", "`vastskyctl node show NODE`"),
+    ("backup target show nas", "mean `vastskyctl backup target list`?"),
     ("statsu", "`vastskyctl status`"),
     ("volume atach data", "`vastskyctl volume attach`"),
     ("volume shrink data 10G", "a volume cannot shrink"),

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from tests.cli.conftest import Run
+from tests.cli.conftest import CHANGED, Run
 from tests.cli.terminal_fixtures import Terminal
 from tests.dbus.fake_cluster import FakeCluster, job
 from vastskyd.model.api import requests, views
@@ -123,13 +123,13 @@ def test_a_dry_run_checks_all_names(
     about: Callable[[requests.ChangeRequest], str],
 ) -> None:
     done = run(*command, A, B, C, "--dry-run", "--json")
-    assert (done.exit_code, done.stdout) == (0, "{}\n")
+    assert (done.exit_code, done.stdout) == (0, CHANGED)
     cluster.asked.clear()
     cluster.refuse = refusing(about, {A: BusyError(f"{A} is in use")})
     done = run(*command, A, B, C, "--dry-run", "--json")
     assert not acts(cluster)
     assert [about(act) for act in acts(cluster, dry_run=True)] == [A, B, C]
-    assert (done.exit_code, done.stdout) == (4, "")
+    assert (done.exit_code, msgspec.json.decode(done.stdout)["error"]["code"]) == (4, "Busy")
     assert f"vastskyctl: {A} is in use\n" in done.stderr
     assert "the other" in done.stderr
 
@@ -159,7 +159,7 @@ def test_json_is_one_document(
     if starts_jobs:
         assert len(msgspec.json.decode(done.stdout, type=views.JobList).jobs) == 2
     else:
-        assert done.stdout == "{}\n"
+        assert done.stdout == CHANGED
     cluster.refuse = refusing(about, {A: BusyError("it is so")})
     done = run(*command, A, B, "--json")
     assert done.exit_code == 4
@@ -167,9 +167,10 @@ def test_json_is_one_document(
         (only,) = msgspec.json.decode(done.stdout, type=views.JobList).jobs
         assert only.state is JobState.DONE
     else:
-        assert not done.stdout
+        assert msgspec.json.decode(done.stdout)["changed"]
+    assert msgspec.json.decode(done.stdout)["error"]["code"] == "Busy"
     cluster.refuse = refusing(about, {A: BusyError("it is so"), B: ConflictError("it is")})
-    assert not run(*command, A, B, "--json").stdout
+    assert not msgspec.json.decode(run(*command, A, B, "--json").stdout)["changed"]
 
 
 @pytest.mark.parametrize("command", [command for command, _ in COMMANDS[1:-1]], ids=" ".join)

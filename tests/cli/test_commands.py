@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from tests.cli.command_fixtures import PROGRAM, WITHOUT_JSON, _command, _commands, as_program
-from tests.cli.conftest import Run, runner
+from tests.cli.conftest import CHANGED, Run, runner
 from tests.dbus.fake_cluster import (
     DISKS,
     EVENTS,
@@ -167,7 +167,8 @@ def test_the_request_of_each_command(
 ) -> None:
     done = run(*arguments)
     assert done.exit_code == 0, done.output
-    assert cluster.wanted[0] == request_
+    by_serial = requests.ListDisks(match="d1")
+    assert next(each for each in cluster.wanted if each != by_serial) == request_
 
 
 PASSWORD_FILE = os.path.join(os.path.dirname(__file__), "password.txt")
@@ -215,7 +216,7 @@ def test_a_dry_run_needs_no_confirmation_and_changes_nothing(
     assert "nothing was changed" in done.stdout
     acts = [each for each in cluster.asked if isinstance(each, requests.ChangeRequest)]
     assert [each.dry_run for each in acts] == [True]
-    assert run(*arguments, "--dry-run", "--json").stdout.strip() == "{}"
+    assert run(*arguments, "--dry-run", "--json").stdout == CHANGED
     cluster.fault = from_code("Conflict", "it is not so")
     assert run(*arguments, "--dry-run").exit_code == 4
 
@@ -359,7 +360,7 @@ def test_json_has_the_jobs_that_were_started(run: Run, cluster: FakeCluster) -> 
     (only,) = msgspec.json.decode(done.stdout, type=views.JobList).jobs
     assert only.state is JobState.FAILED
     assert [type(each) for each in cluster.changes()] == [requests.CreateVolume]
-    assert run("disk", "enrol", "/dev/sdb", "/dev/sdc", "--dry-run", "--json").stdout == "{}\n"
+    assert run("disk", "enrol", "/dev/sdb", "/dev/sdc", "--dry-run", "--json").stdout == CHANGED
 
 
 def test_init_prints_the_address_for_other_hosts(run: Run) -> None:
@@ -545,7 +546,7 @@ def test_every_error_has_a_hint(run: Run, cluster: FakeCluster, code: str) -> No
         ["volume", "create", "x", "10Q"],
         ["volume", "create", "x", "1G", "--copies", "0"],
         ["volume", "delete", "x"],
-        ["disk", "enrol", "nonsense"],
+        ["disk", "enrol", "nonsense:"],
         ["cluster", "token", "--valid", "soon"],
         ["frobnicate"],
     ],

@@ -17,7 +17,16 @@ MANUAL = [
     "FILES", "EXAMPLES", "SEE ALSO",
 ]  # fmt: skip
 # Documented once, in OPTIONS.
-EVERYWHERE = {"--json", "--no-wait", "--dry-run", "--idempotency-key", "--watch", "--help"}
+EVERYWHERE = {
+    "--if-exists",
+    "--if-not-exists",
+    "--json",
+    "--no-wait",
+    "--dry-run",
+    "--idempotency-key",
+    "--watch",
+    "--help",
+}
 
 
 def section(title: str) -> str:

@@ -53,7 +53,7 @@ def test_usage_errors_change_nothing(run: Run, parity: FakeCluster) -> None:
     for command, said in {
         "volume create new 1G --layout raid5 --copies 2": "has legs instead of copies: use --legs",
         "volume create new 1G --legs 4": "--legs with --layout raid5 or raid6",
-        "volume create new 1G --layout raid5 --legs 3+1": "3 to 8 for raid5, 5 to 10 for raid6, or",
+        "volume create new 1G --layout raid5 --legs 1+1": "3 to 8 for raid5, 5 to 10 for raid6, or",
         "volume create new 1G --layout raid5 --legs 0": "3 to 8 for raid5",
         "volume set data --legs 4 --no-standby": "layout raid1 has no parity",
         "volume set archive --legs 4 --copies 2": "has legs instead of copies",

@@ -11,6 +11,7 @@ from pathlib import Path
 import click
 
 from tools.docgen.markdown import escaped, item, paragraph
+from vastskyd.cli.commands.volume.delete import delete
 from vastskyd.cli.commands.volume.group import create
 from vastskyd.cli.main import main
 from vastskyd.cli.output.watch import watch_option
@@ -28,8 +29,15 @@ def _options(command: click.Command) -> list[click.Option]:
 
 def _common_options() -> dict[tuple[str, str | None], click.Option]:
     """Returns the options that are documented once, in OPTIONS, by name and description."""
-    names = ("--json", "--dry-run", "--idempotency-key", "--no-wait")
-    options = [each for each in _options(create) if each.opts[0] in names]
+    names = (
+        "--json",
+        "--dry-run",
+        "--idempotency-key",
+        "--no-wait",
+        "--if-not-exists",
+        "--if-exists",
+    )
+    options = [each for each in (*_options(create), *_options(delete)) if each.opts[0] in names]
     options += _options(watch_option(click.Command("")))
     return {(each.opts[0], each.help): each for each in options}
 

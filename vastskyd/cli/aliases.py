@@ -65,6 +65,7 @@ _ABSENT = {
         " `vastskyctl job cancel ID`",
         "cluster": "use `vastskyctl cluster backup DIRECTORY`",
     },
+    "key": {"list": "`vastskyctl node show NODE` lists a head's keys"},
     "node": {
         "add": "create a token with `vastskyctl cluster token`, then run `vastskyctl join TOKEN`"
         " on the new host"
@@ -98,6 +99,10 @@ class Group(click.Group):
         word, *rest = args
         if word == "help":
             return [*rest, "--help"]
+        if word == "set" and isinstance(sets := self.commands.get(word), Group):
+            has_settings = [each[:1] == "-" for each in rest[:2]] == [False, True]
+            if has_settings and sets.command_name(rest[0]) not in sets.commands:
+                return ["change", *rest]  # `objects set STORE --OPTION`, as in other groups
         if _PLURALS.get(word) not in self.commands:
             return args
         listed = [] if rest and not rest[0].startswith("-") else ["list"]
@@ -116,10 +121,14 @@ class Group(click.Group):
         from difflib import get_close_matches  # noqa: PLC0415 - slow to load
 
         root = ctx.find_root()
-        absent = _ABSENT.get(self.name or "", {}).get(word)
+        absent = _ABSENT.get(self.name or "", {}).get(self.command_name(word))
         similar = [f"{ctx.command_path} {each}" for each in get_close_matches(word, self.commands)]
+        if self.command_name(word) == "show" and "list" in self.commands:
+            similar = [f"{ctx.command_path} list"]
         if not similar and isinstance(root.command, Group):
             similar = [f"{root.command_path} {each}" for each in root.command._in_groups(word)]
+            if ctx is not root and len(similar) > 2:
+                absent = absent or f"the commands are {', '.join(sorted(self.commands))}"
         if not similar:
             absent = absent or next((w[word] for w in _ABSENT.values() if word in w), "")
         if self.name == "set" and not get_close_matches(word, self.commands):

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from vastskyd.cli.exit_codes import print_error
+from vastskyd.cli.outcome import outcome
 from vastskyd.model.errors import (
     DeniedError,
     ExistsError,
@@ -38,6 +39,8 @@ class Batch:
             try:
                 check(name)
             except VastskyError as error:
+                if self._skip(name, error):
+                    continue
                 refused[name] = error
                 if isinstance(error, DeniedError):
                     break
@@ -53,14 +56,13 @@ class Batch:
         """Calls `act` for each name and returns the successful results. Stops when permission is
         denied, because polkit would prompt for the password again for each name."""
         done: dict[str, T] = {}
-        names = tuple(names)
+        names = tuple(name for name in names if name not in outcome().skipped)
         for number, name in enumerate(names, start=1):
             try:
                 done[name] = act(name)
             except VastskyError as error:
-                if self.is_single:
-                    raise
-                self._report(name, error)
+                if not self._skip(name, error):
+                    self._report(name, error)
                 if isinstance(error, DeniedError):
                     self._not_tried = names[number:]
                     break
@@ -77,6 +79,14 @@ class Batch:
         left = len(self._names) - len(self._failed) - len(self._not_tried)
         hint = f"see the errors above; {others}" if left else "see the errors above"
         raise from_code(next(iter(self._failed.values())).code, message, hint)
+
+    def _skip(self, name: str, error: VastskyError) -> bool:
+        """Returns whether the error is excused. Raises it if no other name is left."""
+        if error in outcome().excused:
+            outcome().skipped.add(name)
+        if self.is_single or outcome().skipped.issuperset(self._names):
+            raise error
+        return name in outcome().skipped
 
     def _report(self, name: str, error: VastskyError) -> None:
         message = error.message if name in error.message else f"{name}: {error.message}"

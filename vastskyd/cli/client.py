@@ -5,6 +5,7 @@ Commands import this module lazily through `connect`, so that --help does not lo
 
 import sys
 import time
+from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from types import TracebackType
@@ -26,6 +27,7 @@ from vastskyd.model.errors import (
     FailedError,
     InvalidError,
     UnreachableError,
+    VastskyError,
 )
 from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
@@ -48,7 +50,7 @@ class Client:
     """A connection to vastskyd, opened on the first request and reopened if it is lost.
 
     `ask_password` allows a polkit password prompt on the terminal. `may_start` allows D-Bus to
-    activate vastskyd if it is stopped.
+    activate vastskyd if it is stopped. `observe` receives each request with its result.
     """
 
     def __init__(
@@ -58,7 +60,9 @@ class Client:
         *,
         ask_password: bool = False,
         may_start: bool = True,
+        observe: Callable[["Client", Record, Record | VastskyError], None] = lambda *_: None,
     ) -> None:
+        self._observe = observe
         self._address = bus_address
         self._timeout_s = timeout_s
         self._ask_password = ask_password and sys.stdin is not None and sys.stdin.isatty()
@@ -84,7 +88,12 @@ class Client:
         _, method = method_for(type(request))
         ask_password = self._ask_password and not quietly
         with _password_agent() if ask_password and method.action is not None else nullcontext():
-            found = self._ask(request, ask_password)
+            try:
+                found = self._ask(request, ask_password)
+            except VastskyError as error:
+                self._observe(self, request, error)
+                raise
+        self._observe(self, request, found)
         if not isinstance(found, answer):
             raise TypeError(f"{type(request).__name__} is answered by {type(found).__name__}")
         return found
@@ -180,10 +189,10 @@ def _call(
         interactive=interactive,
     )
     reply = _reply(bus, call, deadline_s)
+    if not method.outputs or (reply.body == [NO_OBJECT] and getattr(request, "dry_run", False)):
+        return requests.Done(changed=reply.changed)
     if not method.starts_job:
         return method.read_answer(reply.body)
-    if reply.body[0] == NO_OBJECT and getattr(request, "dry_run", False):
-        return requests.Done()
     started = ObjectRef.parse(reply.body[0])
     if started is None:
         raise FailedError(f"{method.name} returned {reply.body[0]}, which is not a job")
@@ -191,7 +200,7 @@ def _call(
     found = _call(bus, deadline_s, show)
     if not isinstance(found, views.JobList):
         raise TypeError(f"ShowJob is answered by {type(found).__name__}")
-    return requests.JobStarted(job=found.jobs[0])
+    return requests.JobStarted(job=found.jobs[0], changed=reply.changed)
 
 
 def _reply(bus: BlockingConnection, call: Call, deadline_s: float) -> Reply:

@@ -4,6 +4,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from vastskyd.cli.outcome import observe
+
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
@@ -15,4 +17,4 @@ def connect(timeout_s: float | None = None) -> "Client":
 
     ask_password = not click.get_current_context().find_root().params["no_ask_password"]
     limit_s = min(timeout_s or CALL_TIMEOUT_S, CALL_TIMEOUT_S)
-    return Client(timeout_s=limit_s, ask_password=ask_password)
+    return Client(timeout_s=limit_s, ask_password=ask_password, observe=observe)

@@ -44,8 +44,9 @@ HELP = (
 
 
 def print_error(error: VastskyError) -> None:
+    error.hint = error.hint or _HINTS.get(error.code, _DEFAULT_HINT)
     say(f"vastskyctl: {error.message}", err=True)
-    say(f"hint: {error.hint or _HINTS.get(error.code, _DEFAULT_HINT)}", err=True)
+    say(f"hint: {error.hint}", err=True)
 
 
 def exit_code(error: VastskyError) -> int:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from vastskyd.cli.batch import Batch
+from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.validation import validate, validate_names
 from vastskyd.model.api import requests, views
@@ -94,10 +95,10 @@ def start_jobs(
         elif not as_json:
             for job in jobs.values():
                 _print_started(job)
+        batch.end("the others have started" if no_wait else "the others are done")
     finally:
         if as_json and jobs:
             print_json(views.JobList(jobs=tuple(jobs.values())))
-    batch.end("the others have started" if no_wait else "the others are done")
 
 
 def run_in_sequence(
@@ -143,7 +144,7 @@ def change_settings(
     elif as_json:
         print_json(view())
     else:
-        say(text)
+        say(text if outcome().changed else f"{text} (nothing changed)")
 
 
 def send_settings(
@@ -206,9 +207,11 @@ def print_accepted(*, as_json: bool) -> None:
 def finish_job(client: "Client", job: Job, *, as_json: bool) -> None:
     """Waits for the job and prints its result. Raises the job's error if it failed."""
     job = wait_visibly(client, job, as_json=as_json)
-    if as_json:
-        print_json(job)
-    report_end(job, as_json=as_json)
+    try:
+        report_end(job, as_json=as_json)
+    finally:
+        if as_json:
+            print_json(job)
 
 
 def wait_visibly(

@@ -11,9 +11,11 @@ import click
 from vastskyd.cli import exit_codes
 from vastskyd.cli.aliases import Group
 from vastskyd.cli.lazy_commands import LazyCommands
-from vastskyd.cli.output.text import say
+from vastskyd.cli.outcome import outcome
+from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.signals import clean_up_on_sigterm
 from vastskyd.model.errors import VastskyError
+from vastskyd.model.record import Record
 
 _COMMANDS = LazyCommands(
     {
@@ -58,11 +60,20 @@ class Program(Group):
     def invoke(self, ctx: click.Context) -> Any:
         if isinstance(sys.stdout, io.TextIOWrapper):
             sys.stdout.reconfigure(errors="replace")  # for terminals without UTF-8
+        as_json = "--json" in ctx.args  # a usage error leaves the option unparsed
         try:
             return super().invoke(ctx)
-        except VastskyError as error:
-            exit_codes.print_error(error)
-            ctx.exit(exit_codes.exit_code(error))
+        except (VastskyError, click.UsageError) as error:
+            is_excused = error in outcome().excused
+            if is_excused and not as_json:
+                say(f"skipped: {error.message}")
+            elif isinstance(error, VastskyError) and not is_excused:
+                exit_codes.print_error(error)
+            if as_json and not outcome().has_json:
+                print_json(Record(), one_line=True, changed=False)
+            if isinstance(error, click.UsageError):
+                raise
+            ctx.exit(exit_codes.OK if is_excused else exit_codes.exit_code(error))
         except KeyboardInterrupt:
             ctx.exit(exit_codes.INTERRUPTED)
 
@@ -95,7 +106,11 @@ def _open_streams() -> None:
 @click.group(
     cls=Program,
     commands=_COMMANDS,
-    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+    context_settings={
+        "help_option_names": ["-h", "--help"],
+        "max_content_width": 100,
+        "token_normalize_func": lambda word: word.replace("replicas", "copies"),
+    },
     epilog=exit_codes.HELP,
 )
 @click.option("--no-ask-password", is_flag=True, help="Never prompt for a polkit password.")

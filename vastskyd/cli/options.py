@@ -3,7 +3,7 @@
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, TypeVar
 
 import click
@@ -11,6 +11,7 @@ import msgspec
 from click.core import ParameterSource
 
 from vastskyd.cli.field_docs import option_text
+from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.text import say
 from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.model.cluster.records import Role
@@ -21,6 +22,13 @@ A = TypeVar("A", bound=ChangeRequest)
 F = TypeVar("F", bound=Callable[..., Any])
 N = TypeVar("N", int, float)
 S = TypeVar("S", str, str | None, tuple[str, ...])
+
+NETWORK = "NETWORK[,OPTION]..."
+_WITH_COMMAS = ("LABEL", NETWORK)
+_CREATING = ("create", "add", "adopt", "clone", "restore", "snapshot", "init", "join")
+_DELETING = ("delete", "remove", "retire")
+# What these create has no name by which a second run could find it.
+_UNNAMED = ("backup.group.create", "sets.add", "cluster.key.create", "cluster.backup.restore")
 
 
 class Option(click.Option):
@@ -53,6 +61,14 @@ class Option(click.Option):
     def help(self, text: str | None) -> None:
         self._help = text
 
+    def type_cast_value(self, ctx: click.Context, value: Any) -> Any:
+        """Accepts lists as the output shows them, and classes and states in upper case."""
+        if self.multiple and isinstance(value, list) and self.metavar not in _WITH_COMMAS:
+            value = [part.strip() for each in value for part in each.split(",")]
+        if self.metavar in ("CLASS", "STATE") and isinstance(value, str):
+            value = value.lower()
+        return super().type_cast_value(ctx, value)
+
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
         record = super().get_help_record(ctx)
         if record is None or not self.old_name:
@@ -71,7 +87,7 @@ def option(*names: str, old_name: str = "", **attributes: Any) -> Callable[[F], 
 
 
 def choice(values: Iterable[StrEnum]) -> "click.Choice[str]":
-    return click.Choice([each.value for each in values])
+    return click.Choice([each.value for each in values], case_sensitive=False)
 
 
 def _unambiguous(parse: Callable[[str], N], text: str) -> N:
@@ -114,7 +130,23 @@ def not_empty(ctx: click.Context, param: click.Parameter, value: S) -> S:
     return value
 
 
-json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def json_option(command: F) -> F:
+    """Adds --json, and the options for scripts that the name of the command's function implies."""
+    verb, flag = command.__name__, partial(click.option, is_flag=True, expose_value=False)
+    if verb in _CREATING and not f"{command.__module__}.{verb}".endswith(_UNNAMED):
+        text = "Succeed if it exists already. Its settings are neither compared nor changed."
+        flag("--if-not-exists", callback=_note, help=text)(command)
+    if verb in _DELETING:
+        flag("--if-exists", callback=_note, help="Skip names that do not exist.")(command)
+        if "yes" not in command.__annotations__:
+            flag("-y", "--yes", help="Ignored: this command never asks for confirmation.")(command)
+    return flag("--json", "as_json", expose_value=True, help="Print the result as JSON.")(command)
+
+
+def _note(ctx: click.Context, param: click.Parameter, value: bool) -> None:
+    setattr(outcome(), str(param.name), value)
+
+
 yes_option = click.option(
     "-y", "--yes", is_flag=True, help="Do not ask for confirmation. Required without a terminal."
 )

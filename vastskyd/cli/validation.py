@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from vastskyd.cli.batch import Batch
+from vastskyd.cli.outcome import outcome
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import DeniedError, NotFoundError, UnreachableError
 
@@ -36,7 +37,7 @@ def validate_names(
     client: "Client", changes: Changes, look_up: Callable[[str], None] = lambda _: None
 ) -> None:
     """Raises an error if one of several names is mistaken. `look_up` checks a name further."""
-    if len(changes) < 2:
+    if len(changes) < 2 and not outcome().if_exists:
         return
 
     def check(name: str) -> None:
@@ -44,9 +45,8 @@ def validate_names(
             if not changes[name].dry_run:
                 validate(client, changes[name])
         except NotFoundError as error:
-            raise NotFoundError(
-                error.message, hint=_hint(client, changes[name]) or error.hint
-            ) from None
+            error.hint = _hint(client, changes[name]) or error.hint
+            raise
         look_up(name)
 
     batch = Batch(tuple(changes))

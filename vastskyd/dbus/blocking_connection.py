@@ -37,6 +37,7 @@ class Reply(NamedTuple):
 
     error_name: str
     body: list[Any]
+    changed: bool = True  # False if its sender has sent the signal Unchanged for the call
 
 
 class BlockingConnection:
@@ -71,15 +72,20 @@ class BlockingConnection:
     def call(self, call: Call, deadline_s: float) -> Reply:
         """Returns the reply, which may be an error."""
         self._serial += 1
+        unchanged_by = set()  # any local user can send a signal
         try:
             self._send(_serialize(call, self._serial), deadline_s)
             while True:
                 message = self._parser.get_next_message()
                 if message is None:
                     self._parser.add_data(self._receive(deadline_s))
-                elif message.header.fields.get(HeaderFields.reply_serial) == self._serial:
-                    error_name = message.header.fields.get(HeaderFields.error_name, "")
-                    return Reply(error_name, _unwrap(message.body))
+                    continue
+                field = message.header.fields.get
+                if field(HeaderFields.reply_serial) == self._serial:
+                    changed = field(HeaderFields.sender) not in unchanged_by
+                    return Reply(field(HeaderFields.error_name, ""), _unwrap(message.body), changed)
+                if (field(HeaderFields.member), message.body) == ("Unchanged", (self._serial,)):
+                    unchanged_by.add(field(HeaderFields.sender))
         except BaseException:
             self.close()  # a message may have been sent only in part
             raise

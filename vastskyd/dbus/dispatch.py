@@ -136,6 +136,8 @@ class Service:
         answer = await self._submit(request, call.sender or "")
         if isinstance(answer, requests.JobStarted) and answer.job.id:
             self._jobs.track(answer.job)
+        if not getattr(answer, "changed", True):  # the signatures of replies cannot be extended
+            self._exported.send_unchanged(call)
         return method.out_signature, method.answer_body(answer)
 
     async def _authorize(self, method: Method, ref: ObjectRef | None, call: Message) -> Record:

@@ -81,6 +81,11 @@ class ExportedObjects:
         if before is not None:
             self._send_changes(ROOT, MANAGER, before.values, self._host.values)
 
+    def send_unchanged(self, call: Message) -> None:
+        signal = Message.new_signal(ROOT, MANAGER.name, "Unchanged", "u", [call.serial])
+        signal.destination = call.sender
+        self._emit(signal)
+
     def send_changed(self, revision: int) -> None:
         """Sends the manager's signal Changed."""
         self._signal(ROOT, MANAGER.name, "Changed", "x", [revision])

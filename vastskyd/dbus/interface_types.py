@@ -107,7 +107,7 @@ class Method:
     @cached_property
     def outputs(self) -> tuple[Typed, ...]:
         known = members(self.answer)
-        if not known:
+        if self.answer is requests.Done:
             return ()
         first, *others = known
         if self.starts_job or self.returns_path:

@@ -542,7 +542,7 @@ class Manager:
             return without_effect(execute(self._context(), self._issuer, request))
         answer = await self._change(lambda context: execute(context, self._issuer, request))
         if isinstance(answer, requests.JobStarted):
-            return requests.JobStarted(job=with_progress(self._context(), answer.job))
+            return msgspec.structs.replace(answer, job=with_progress(self._context(), answer.job))
         return answer
 
     async def _change(self, change: Callable[[PlanningContext], T]) -> T:

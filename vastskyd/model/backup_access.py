@@ -116,6 +116,11 @@ def target_kind(url: str) -> str:
             hint="for example /mnt/nas/vastsky or s3:https://s3.example.org/backups",
         )
     pattern, form = _FORMS[kind]
+    if url.startswith(("s3://", "rest://")):
+        raise InvalidError(
+            f"the backup target lacks the server's endpoint: it has the form {form}",
+            hint=f"for example {kind}:https://{kind}.example.org/backups",
+        )
     found = len(url) <= URL_LENGTH_MAX and url.isprintable() and re.fullmatch(pattern, url)
     if (
         not found

@@ -18,8 +18,10 @@ GRAIN_BYTES = MIB
 # Space before md's data, for its superblock, its bitmap and a later reshape.
 MD_DATA_OFFSET_BYTES = 4 * MIB
 
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(s|m|min|h|d)?")
-_SECONDS = {None: 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400}
+# A single M is refused, because it means months in systemd.time(7).
+_SPAN = r"(\d+(?:\.\d+)?)\s*((?i:(?:second|sec|minute|min|hour|hr|day|week)s?|[shdw])|m)\s*"
+_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
+_PERIODS = {"hourly": "1h", "daily": "1d", "weekly": "1w"}
 
 _UNITS = ("B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB")
 # Z and Y are accepted here so that they are refused as too large, not as unknown units.
@@ -51,10 +53,10 @@ def parse_duration_s(text: str) -> float:
     >>> parse_duration_s("90s"), parse_duration_s("1.5 h")
     (90.0, 5400.0)
     """
-    match = _DURATION.fullmatch(text.strip())
-    if match is None:
+    spans = re.sub(r"^[\d.]+$", r"\g<0>s", _PERIODS.get(text.strip().lower(), text.strip()))
+    if not (spans.isascii() and re.fullmatch(f"(?:{_SPAN})+", spans)):
         raise InvalidError(f"{_quoted(text)!r} is not a duration", hint="write 30m, 1h or 2d")
-    duration_s = float(match[1]) * _SECONDS[match[2]]
+    duration_s = sum(float(n) * _SECONDS[unit[0].lower()] for n, unit in re.findall(_SPAN, spans))
     if math.isinf(duration_s):
         raise InvalidError(f"{_quoted(text)} is too long", hint="write 30m, 1h or 2d")
     return duration_s

@@ -1,5 +1,6 @@
 """Defines a gateway's options, and the configuration file that the gateways of a store share."""
 
+import re
 import tomllib
 from collections import Counter
 from pathlib import Path
@@ -12,6 +13,11 @@ from vastskyd.objects.errors import ConfigError
 
 SET_ID_MAX: Final = 65535
 _FILE_BYTES_MAX: Final = 4 * 1024 * 1024
+_TERMS: Final = {
+    "Expected": "write", ", got": ", not", " | null": "", "Object ": "", "`int`": "a whole number",
+    "`str`": "text in quotes", "`bool`": "true or false", "`array`": "a list",
+    "`object`": "a table",
+}  # fmt: skip
 
 
 class TlsFiles(Struct, frozen=True):
@@ -114,5 +120,22 @@ def read_config(path: Path) -> Config:
         return msgspec.convert(tomllib.loads(text.decode("utf-8-sig")), Config)
     except OSError as error:
         raise ConfigError(f"{path}: {error.strerror}") from error
-    except (ValueError, RecursionError, msgspec.ValidationError) as error:
+    except msgspec.ValidationError as error:
+        raise ConfigError(f"{path}{_explained(str(error), text)}") from error
+    except (ValueError, RecursionError) as error:
         raise ConfigError(f"{path}: {error}") from error
+
+
+def _explained(message: str, text: bytes) -> str:
+    """Returns the line and the setting of a mistake. Values may be secret, and are not quoted."""
+    message, _, where = message.partition(" - at ")
+    for term, words in _TERMS.items():
+        message = message.replace(term, words)
+    place = where and f": {where.strip('`$.')}"
+    if found := re.match(r"`\$\.(\w+)\[(\d+)\]\.?(\w*)", where):
+        table, number, name = found[1], int(found[2]) + 1, found[3]
+        pattern = rf"(?ms)(?>.*?^[ \t]*\[\[{table}\]\]){{{number}}}(.*?^[ \t]*{name}[ \t]*=)?"
+        before = re.match(pattern.encode(), text)
+        line = f":{len(before[0].splitlines())}" if before else ""
+        place = f"{line}: {name and f'{name} in '}[[{table}]] number {number}"
+    return f"{place}: {message}; see vastsky-objects(1)"

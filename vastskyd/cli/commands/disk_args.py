@@ -16,13 +16,24 @@ _ID = re.compile(rf"[0-9a-f]{{{SHORT_ID_DIGITS}}}")
 
 def nodes_and_paths(client: "Client", typed: Sequence[str]) -> list[tuple[str, str]]:
     """Returns the node and path of each disk, which may not be enrolled yet."""
-    return [_node_and_path(client, each) for each in _joined(typed)]
+    return [_node_and_path(client, _by_serial(client, each)) for each in _joined(typed)]
 
 
 def disks(client: "Client", typed: Sequence[str]) -> list[str]:
     """Returns the NODE:PATH or id of each disk, without duplicates."""
-    names = dict.fromkeys(_joined(typed))
+    names = dict.fromkeys(_by_serial(client, each) for each in _joined(typed))
     return [f"{_here(client)}:{each}" if each.startswith("/") else each for each in names]
+
+
+def _by_serial(client: "Client", word: str) -> str:
+    """Returns NODE:PATH if the word is a disk's serial number, and otherwise the word."""
+    if _names_disk(word):
+        return word
+    found = client.ask(requests.ListDisks(match=word), views.DiskList).disks
+    names = [f"{each.node}:{each.path}" for each in found if each.serial.lower() == word.lower()]
+    if len(names) > 1:
+        raise InvalidError(f"{word} is ambiguous", hint=f"write {' or '.join(names)}")
+    return names[0] if names else word
 
 
 def _joined(typed: Sequence[str]) -> Sequence[str]:

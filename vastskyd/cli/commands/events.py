@@ -1,13 +1,15 @@
 """Defines `vastskyctl events`."""
 
 import time
+from contextlib import suppress
+from datetime import datetime
 from typing import TYPE_CHECKING
 
 import click
 import msgspec
 
 from vastskyd.cli.connect import connect
-from vastskyd.cli.options import choice, json_option, option
+from vastskyd.cli.options import choice, duration_s, json_option, option
 from vastskyd.cli.output.text import cell, format_time, heading, paint, print_json, say
 from vastskyd.cli.output.wrap import width
 from vastskyd.model.api import requests, views
@@ -23,15 +25,25 @@ BATCH = 1000
 _TIME_WIDTH = len("2026-01-31 23:59:59")  # fixed, because later lines are not known yet
 
 
+def _since_s(ctx: click.Context, param: click.Parameter, value: str | None) -> float:
+    with suppress(ValueError, OverflowError):
+        return 0.0 if value is None else datetime.fromisoformat(value).timestamp()
+    return time.time() - duration_s(ctx, param, str(value).removesuffix(" ago"))
+
+
 @click.command()
+@option("--since", metavar="TIME", callback=_since_s,
+        help="List only events since this time, such as 2h or `2026-12-24 18:00`.")  # fmt: skip
 @option("-f", "--follow", is_flag=True, help="Keep printing new events until Ctrl-C.")
-@option("-n", "--lines", type=click.IntRange(0, BATCH), default=20, show_default=True, metavar="N",
-        help="The number of past events to print.")  # fmt: skip
+@option("-n", "--lines", type=click.IntRange(0, BATCH), metavar="N",
+        default_text="20, or all with --since", help="The number of past events.")  # fmt: skip
 @option("--subject", "about", old_name="--about", field=requests.ListEvents.subject, default="",
         metavar="NAME")  # fmt: skip
 @option("--severity", field=requests.ListEvents.severity, type=choice(Severity), default="info")
 @json_option
-def events(follow: bool, lines: int, about: str, severity: str, as_json: bool) -> None:
+def events(
+    since: float, follow: bool, lines: int | None, about: str, severity: str, as_json: bool
+) -> None:
     """Print the cluster's recent events, oldest first.
 
     \b
@@ -43,13 +55,14 @@ def events(follow: bool, lines: int, about: str, severity: str, as_json: bool) -
     \f
     vastskyd(8) lists the kinds of events.
     """
+    lines = (BATCH if since else 20) if lines is None else lines
     with connect() as client:
         wanted = requests.ListEvents(subject=about, severity=Severity(severity))
         # At least one: --follow continues after its number.
         first = msgspec.structs.replace(wanted, limit=max(lines, 1))
         found = client.ask(first, views.EventList).events
         after = max((each.number for each in found), default=0)
-        found = found[len(found) - min(lines, len(found)) :]
+        found = tuple(each for each in found[-lines:] if lines and each.time_s >= since)
         if as_json and not follow:
             print_json(views.EventList(events=found))
             return
@@ -78,4 +91,4 @@ def _print(event: Event, as_json: bool) -> None:
         return
     blanks = " " * (len("SEVERITY") - len(event.severity))
     start = f"{format_time(event.time_s)}  {paint(event.severity)}{blanks}  "
-    say(start + cell(event.message), hang=width(start))
+    say(start + cell(event.message + (event.user and f" (by {event.user})")), hang=width(start))

@@ -12,7 +12,9 @@ from collections.abc import Sequence
 import click
 import msgspec
 
+from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.wrap import pad, stream_width, width, wrapped
+from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.record import Record
 
 _GAP = 2  # spaces between columns
@@ -72,9 +74,19 @@ def heading(word: str) -> str:
     return click.style(word, bold=True) if _has_style() else word
 
 
-def print_json(record: Record, *, one_line: bool = False) -> None:
-    """Prints the record as described in docs/reference/json.md."""
-    encoded = msgspec.json.encode(record)
+def print_json(record: Record, *, one_line: bool = False, changed: bool | None = None) -> None:
+    """Prints the record as described in docs/reference/json.md, with the error that is being
+    handled. `changed` reports a change that the command has made without a request."""
+    members, state = msgspec.to_builtins(record), outcome()
+    if (changed, state.changed) != (None, None):
+        members["changed"] = bool(changed or state.changed)
+    if isinstance(error := sys.exception(), click.UsageError):
+        error = InvalidError(error.format_message(), hint="see `vastskyctl COMMAND --help`")
+    if isinstance(error, VastskyError) and error not in state.excused:
+        texts = {"code": error.code, "message": error.message, "hint": error.hint}
+        members["error"] = {k: text.encode(errors="replace").decode() for k, text in texts.items()}
+    state.has_json = not one_line
+    encoded = msgspec.json.encode(members)
     click.echo(encoded if one_line else msgspec.json.format(encoded, indent=2))
 
 

@@ -21,7 +21,7 @@ from vastskyd.model.api.requests import (
     Token,
 )
 from vastskyd.model.api.views import ServedAt
-from vastskyd.model.cluster.jobs import Job
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import Remembered
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import JobId
@@ -33,6 +33,8 @@ REMEMBERED_MAX = 1000
 REMEMBERED_S = 86_400.0
 _KEY_LENGTH_MAX = 128
 _ASKED_BY_LENGTH_MAX = 128
+# Such a job does no work itself: it waits until the hosts have applied the records.
+_WAITING = (JobKind.SHARE, JobKind.STORE, JobKind.ATTACH, JobKind.SNAPSHOT, JobKind.CHANGE)
 
 
 def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Record:
@@ -42,10 +44,19 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
         before = context.records.remembered.get(request.idempotency_key)
         if before is not None and context.wall_s - before.at_s < REMEMBERED_S:
             return _answer_again(context, request, before)
-    known = frozenset(context.records.jobs)
+    records, user = context.records, request.asked_by[:_ASKED_BY_LENGTH_MAX]
+    jobs, events = frozenset(records.jobs), frozenset(records.events)
     answer = _run(context, issuer, request)
-    if isinstance(answer, JobStarted) and answer.job.id not in known:
-        answer = JobStarted(job=_with_starter(context, answer.job, request.asked_by))
+    changed = records.changed_kinds() - {"events"}
+    for number in sorted(records.events.keys() - events):
+        records.put(msgspec.structs.replace(records.events[number], user=user))
+    if isinstance(answer, JobStarted) and answer.job.id not in jobs:
+        answer = JobStarted(job=msgspec.structs.replace(answer.job, started_by=user))
+        records.put(answer.job)
+        if answer.job.state is not JobState.RUNNING or answer.job.kind in _WAITING:
+            changed.discard("jobs")
+    if isinstance(answer, Done | JobStarted | ServedAt):
+        answer = msgspec.structs.replace(answer, changed=bool(changed))
     if request.idempotency_key:
         _remember(context, request, answer)
     return answer
@@ -54,7 +65,7 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
 def without_effect(answer: Record) -> Record:
     """Returns the answer to a dry run, without the job ids and secrets that were not stored."""
     if isinstance(answer, JobStarted):
-        return JobStarted(job=msgspec.structs.replace(answer.job, id=JobId("")))
+        return JobStarted(job=msgspec.structs.replace(answer.job, id=""), changed=answer.changed)
     if isinstance(answer, ServedAt):
         return msgspec.structs.replace(answer, secret="")
     return Token(token="") if isinstance(answer, Token) else answer
@@ -69,12 +80,6 @@ def _run(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Re
         extension.check_request(context, request)
     result = command(context, request)
     return JobStarted(job=result) if isinstance(result, Job) else result or Done()
-
-
-def _with_starter(context: PlanningContext, job: Job, who: str) -> Job:
-    signed = msgspec.structs.replace(job, started_by=who[:_ASKED_BY_LENGTH_MAX])
-    context.records.put(signed)
-    return signed
 
 
 # --- idempotency keys --------------------------------------------------------------------
@@ -127,14 +132,14 @@ def _answer_again(context: PlanningContext, request: ChangeRequest, before: Reme
             " only for retries",
         )
     if not before.job:
-        return Done()
+        return Done(changed=False)
     job = context.records.jobs.get(before.job)
     if job is None:
         raise ConflictError(
             f"this request was already executed by job {before.job}, which is no longer kept",
             hint="`vastskyctl status` and `vastskyctl volume list` show its result",
         )
-    return JobStarted(job=job)
+    return JobStarted(job=job, changed=False)
 
 
 def _remember(context: PlanningContext, request: ChangeRequest, answer: Record) -> None:

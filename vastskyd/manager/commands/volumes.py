@@ -133,7 +133,8 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
     check_detached(volume)
     check_no_clones(context, volume)
     delete_detached(context, volume)
-    outcome = f"volume {volume.name} deleted; its extents are being wiped"
+    share = " with its share" if volume.serving and volume.serving.share else ""
+    outcome = f"volume {volume.name} deleted{share}; its extents are being wiped"
     return context.instant_job(JobKind.DELETE, volume.id, volume.name, outcome)
 
 

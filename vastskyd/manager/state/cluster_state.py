@@ -314,6 +314,9 @@ class Transaction(ClusterState):
     def changed(self) -> bool:
         return bool(self._changes)
 
+    def changed_kinds(self) -> set[str]:
+        return {kind for kind, _ in self._changes}
+
     def puts(self) -> tuple[tuple[str, str, bytes], ...]:
         return tuple(
             (kind, key, msgspec.msgpack.encode(record))

@@ -1,11 +1,16 @@
 """Defines the entries of the cluster's event log."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.cluster.records import Severity
 from vastskyd.model.record import PointInTime, Record
 
 
 class Event(Record):
     """An entry of the cluster's event log."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"user": 3}
 
     number: int
     """The event's sequence number."""
@@ -19,3 +24,5 @@ class Event(Record):
     """The id of the object that the event is about."""
     message: str
     """A human-readable description of the event."""
+    user: str = ""
+    """The user whose request recorded the event, such as `root on head1`; otherwise empty."""

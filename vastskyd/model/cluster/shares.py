@@ -27,7 +27,7 @@ _RESERVED_SHARES: Final = ("global", "globals", "homes", "printers")
 _RESERVED_USERS: Final = ("root", "nobody", "nogroup", "guest")
 _RESERVED_UIDS: Final = (65534, 65535)
 _USER: Final = re.compile(r"[a-z_][a-z0-9._-]{0,31}")
-_NETWORK: Final = re.compile(r"[0-9A-Fa-f.:]{2,45}(/[0-9]{1,3})?")
+_NETWORK: Final = re.compile(r"[0-9A-Fa-f.:]{2,45}(/[0-9]{1,3}|/255[0-9.]{6,12})?")
 _NT_HASH: Final = re.compile(r"[0-9A-Fa-f]{32}")
 
 

@@ -33,6 +33,7 @@ from vastskyd.cli.options import (
     option,
     yes_option,
 )
+from vastskyd.cli.outcome import absent
 from vastskyd.cli.output.backup import print_backups, print_statuses, report_unreadable
 from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.cli.output.watch import print_answer, watch_option
@@ -320,9 +321,8 @@ def _validated(client: "Client", changes: Changes, target: str | None) -> Batch:
         if found.unreadable or any(each.name.endswith(at + time) for each in found.backups):
             return
         if not (time and changes[name].idempotency_key and _was_deleted(client, name)):
-            raise NotFoundError(
-                f"there is no backup {name}", hint="`vastskyctl backup list` shows the backups"
-            )
+            hint = "`vastskyctl backup list` shows the backups"
+            raise absent(NotFoundError(f"there is no backup {name}", hint=hint))
 
     validate_names(client, changes, look_up)
     return Batch(tuple(changes))

@@ -33,7 +33,7 @@ config_option = option(
 
 
 @click.command()
-@click.argument("target", metavar="FILE|DIRECTORY|-")
+@click.argument("target", metavar="FILE|DIRECTORY|-", type=click.Path(readable=False))
 @option("--keep", type=click.IntRange(1, 10_000), metavar="N",
         help="Keep only this cluster's newest N backups in DIRECTORY.")  # fmt: skip
 @config_option
@@ -108,7 +108,7 @@ def _check(output: IO[bytes], archive: "Backup", file: str) -> None:
 
 
 @click.command()
-@click.argument("file", metavar="FILE|-")
+@click.argument("file", metavar="FILE|-", type=click.Path(readable=False))
 @option("--dry-run", is_flag=True, help="Verify the backup and show its contents.")
 @config_option
 @yes_option
@@ -146,7 +146,7 @@ def restore(file: str, dry_run: bool, config: Path | None, yes: bool, as_json: b
         backups.restore(found, state_dir)
         _restart()
     if as_json:
-        print_json(view)
+        print_json(view, changed=True)
     elif not dry_run:
         say(
             f"this host is {view.node}; next, with all other hosts up: `vastskyctl cluster recover`"

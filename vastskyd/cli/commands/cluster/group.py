@@ -1,7 +1,9 @@
 """Defines the commands of `vastskyctl cluster`, and `vastskyctl join`."""
 
 import sys
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
@@ -25,6 +27,7 @@ from vastskyd.cli.options import (
     parse_roles,
     yes_option,
 )
+from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.network import is_loopback
@@ -36,7 +39,7 @@ from vastskyd.model.cluster.records import (
     Role,
     Transport,
 )
-from vastskyd.model.errors import VastskyError
+from vastskyd.model.errors import ExistsError, VastskyError
 from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:
@@ -109,6 +112,7 @@ def init(
         dry_run=dry_run,
     )
     with connect() as client:
+        _skip_member(client, lambda here: here.cluster_name == name)
         host = client.ask(request, views.Initialised)
     _report(host, as_json, dry_run=dry_run)
     if not as_json and not dry_run:
@@ -311,9 +315,9 @@ def join(
     The command waits and warns like `cluster init`. A dry run does not contact the manager, and
     assumes NBD with TLS.
     """
-    if token == "-":  # noqa: S105
-        from vastskyd.peers.join_token import read_token  # noqa: PLC0415 - only this needs it
+    from vastskyd.peers.join_token import parse_token, read_token  # noqa: PLC0415 - slow to load
 
+    if token == "-":  # noqa: S105
         token = read_token(sys.stdin.buffer)
     request = requests.JoinCluster(
         token=token.strip(),
@@ -326,7 +330,18 @@ def join(
         dry_run=dry_run,
     )
     with connect() as client:
+        status = partial(client.ask, requests.ShowStatus(brief=True), views.ClusterStatus)
+        _skip_member(client, lambda _: status().cluster == parse_token(request.token).cluster)
         _report(client.ask(request, views.Initialised), as_json, dry_run=dry_run)
+
+
+def _skip_member(client: "Client", is_wanted: Callable[[views.LocalView], bool]) -> None:
+    """With --if-not-exists, ends the command if this host is in the wanted cluster already."""
+    if outcome().if_not_exists:
+        here = client.ask(requests.ShowLocal(), views.LocalView)
+        if here.node and is_wanted(here):
+            outcome().excused.append(ExistsError(f"this host is in {here.cluster_name} already"))
+            raise outcome().excused[-1]
 
 
 def _print_next_steps(addresses: tuple[str, ...], *, single: bool) -> None:

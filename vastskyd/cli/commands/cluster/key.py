@@ -61,7 +61,7 @@ def _print(new: views.NewKey, *, as_json: bool) -> None:
     """Prints and flushes the key, so that its user has it before the cluster does."""
     try:
         if as_json:
-            print_json(new)
+            print_json(new, changed=True)
         else:
             say(new.key)
         sys.stdout.flush()

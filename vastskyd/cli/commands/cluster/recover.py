@@ -60,7 +60,7 @@ def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool, as_jso
             request = requests.FinishRecovery(without_missing=without_missing)
             view = client.ask(request, views.RecoveryView)
     if as_json:
-        print_json(view)
+        print_json(view, changed=view.recovering or not dry_run)
     elif dry_run and not view.recovering:
         say(_INTACT)
     elif dry_run:

@@ -1,5 +1,6 @@
 """Defines the arguments and steps that the commands of `vastskyctl share` have in common."""
 
+import re
 from typing import TYPE_CHECKING
 
 import click
@@ -14,7 +15,6 @@ from vastskyd.model.ids import NodeId
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
-NETWORK = "NETWORK[,OPTION]..."
 _NFS_OPTIONS = (("rw", "ro"), ("root_squash", "no_root_squash"))
 
 share_argument = click.argument("name", callback=not_empty, shell_complete=share_names)
@@ -23,10 +23,10 @@ share_argument = click.argument("name", callback=not_empty, shell_complete=share
 def nfs_networks(
     ctx: click.Context, param: click.Parameter, value: tuple[str, ...]
 ) -> tuple[views.NfsAccess, ...]:
-    """Click callback that parses "192.0.2.0/24,ro". The manager validates the network."""
+    """Click callback that parses "192.0.2.0/24,ro" or, as in exports(5), "192.0.2.0/24(ro)"."""
     found = []
     for text in value:
-        network, *options = (part.strip() for part in text.split(","))
+        network, *options = map(str.strip, re.sub(r"(?<=\S)\((.+)\)$", r",\1", text).split(","))
         for each in options:
             if not any(each in pair for pair in _NFS_OPTIONS):
                 raise click.BadParameter(

@@ -6,13 +6,14 @@ from typing import Any
 
 import click
 
-from vastskyd.cli.commands.share.common import NETWORK, change_share, nfs_networks, standby_heads
+from vastskyd.cli.commands.share.common import change_share, nfs_networks, standby_heads
 from vastskyd.cli.commands.volume.arguments import name_argument
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
-from vastskyd.cli.completion import head_names
+from vastskyd.cli.completion import class_names, head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import (
+    NETWORK,
     RequestOptions,
     change_options,
     choice,
@@ -68,6 +69,9 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
 @layout_options
 @option("--transport", field=requests.CreateVolume.transport, type=choice(Transport),
         default_text="the cluster's")  # fmt: skip
+@option("--class", "disk_class", field=requests.CreateVolume.disk_class, default="",
+        metavar="CLASS", default_text="any disk", shell_complete=class_names)  # fmt: skip
+@option("--label", "labels", field=requests.CreateVolume.labels, multiple=True, metavar="LABEL")
 @option("--thin", field=requests.CreateShare.thin, is_flag=True)
 @option("--encrypt", field=requests.CreateShare.encrypt, is_flag=True)
 @change_options
@@ -79,11 +83,10 @@ def create(
     settings: dict[str, Any],
     shape: Shape,
     transport: str | None,
-    thin: bool,
-    encrypt: bool,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
+    **members: Any,
 ) -> None:
     """Create a share on a new volume.
 
@@ -104,8 +107,7 @@ def create(
         name=name,
         size_bytes=size,
         transport=Transport(transport) if transport else None,
-        thin=thin,
-        encrypt=encrypt,
+        **members,
         **shape,
         **settings,
     )

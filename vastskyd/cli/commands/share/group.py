@@ -6,7 +6,6 @@ import click
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.share.common import (
-    NETWORK,
     ask_share,
     change_share,
     nfs_networks,
@@ -19,6 +18,7 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import (
+    NETWORK,
     RequestOptions,
     change_options,
     json_option,
@@ -92,7 +92,8 @@ def show(name: str, watch: bool, as_json: bool) -> None:
         help="Replace all NFS networks. The options are `ro` and `no_root_squash`.")  # fmt: skip
 @option("--add-nfs", field=requests.SetShare.add_nfs, multiple=True, metavar=NETWORK,
         callback=nfs_networks)  # fmt: skip
-@option("--remove-nfs", field=requests.SetShare.remove_nfs, multiple=True, metavar="NETWORK")
+@option("--remove-nfs", field=requests.SetShare.remove_nfs, multiple=True, metavar=NETWORK,
+        callback=nfs_networks)  # fmt: skip
 @option("--no-nfs", is_flag=True, help="Turn NFS off.")
 @option("--smb", is_flag=True, help="Turn SMB on.")
 @option("--no-smb", is_flag=True, help="Turn SMB off. The users are kept.")
@@ -108,7 +109,7 @@ def set_(
     name: str,
     nfs: tuple[views.NfsAccess, ...],
     add_nfs: tuple[views.NfsAccess, ...],
-    remove_nfs: tuple[str, ...],
+    remove_nfs: tuple[views.NfsAccess, ...],
     no_nfs: bool,
     smb: bool,
     no_smb: bool,
@@ -140,7 +141,7 @@ def set_(
         volume=name,
         nfs=nfs if nfs or no_nfs else None,
         add_nfs=add_nfs,
-        remove_nfs=remove_nfs,
+        remove_nfs=tuple(each.network for each in remove_nfs),
         smb=smb if smb or no_smb else None,
         address=address or "",
         gateway=gateway,

@@ -22,6 +22,7 @@ from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.cli.secrets import CommandWithSecret, password_file_option, secret_from
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.shares import UID_MAX
 
 _share_argument = click.argument("share", callback=not_empty, shell_complete=share_names)
 _user_argument = click.argument("name", metavar="USER", shell_complete=share_user_names)
@@ -60,7 +61,7 @@ def list_(share: str, watch: bool, as_json: bool) -> None:
 @user.command(cls=CommandWithSecret)
 @_share_argument
 @click.argument("name", metavar="USER")
-@option("--uid", field=requests.AddShareUser.uid, type=click.IntRange(0, 2**32), metavar="N",
+@option("--uid", field=requests.AddShareUser.uid, type=click.IntRange(1, UID_MAX), metavar="N",
         default_text="derived from the name")  # fmt: skip
 @password_file_option
 @_dry_run_option

@@ -1,19 +1,24 @@
 """Defines and looks up the arguments that name volumes, snapshots (VOLUME@SNAPSHOT) and heads."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, TypeVar
 
 import click
 
 from vastskyd.cli.completion import (
+    head_names,
     snapshot_names,
     volume_and_snapshot_names,
     volume_names,
 )
-from vastskyd.cli.options import not_empty
+from vastskyd.cli.job_wait import run_in_sequence
+from vastskyd.cli.options import not_empty, option
+from vastskyd.cli.outcome import outcome
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.errors import ConflictError, InvalidError, NotFoundError
+from vastskyd.model.errors import ConflictError, ExistsError, InvalidError, NotFoundError
 from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:
@@ -101,6 +106,25 @@ def ask_snapshot(client: "Client", name: str) -> views.SnapshotView:
             hint=f"`vastskyctl snapshot list {view.name}` lists its snapshots",
         )
     return found
+
+
+HERE = "."
+attach_option = option(
+    "--attach", metavar="[HEAD]", is_flag=False, flag_value=HERE, callback=not_empty,
+    shell_complete=head_names, help="Attach the volume to HEAD, or to this host.",
+)  # fmt: skip
+
+
+@contextmanager
+def or_attach(client: "Client", name: str, head: str | None, *, as_json: bool) -> Iterator[None]:
+    """Attaches a volume whose creation --if-not-exists skips: an earlier run may not have."""
+    try:
+        yield
+    except ExistsError as error:
+        if head and error in outcome().excused:
+            request = requests.AttachVolume(volume=name, head=NodeId(head))
+            run_in_sequence(client, [request], as_json=as_json)
+        raise
 
 
 def this_head(client: "Client") -> NodeId:

@@ -6,13 +6,15 @@ from typing import TYPE_CHECKING
 import click
 
 from vastskyd.cli.commands.volume.arguments import (
+    HERE,
     any_name_argument,
     ask_volume,
+    attach_option,
     check_head,
+    or_attach,
     split_name,
     this_head,
 )
-from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import job_error, report_end, start_job, wait_visibly
 from vastskyd.cli.options import (
@@ -33,7 +35,6 @@ from vastskyd.model.ids import NodeId
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
-_HERE = "."
 OBSTACLE_S = 60.0  # long enough for a failover of the source
 
 
@@ -54,8 +55,7 @@ def _size(ctx: click.Context, param: click.Parameter, value: str | None) -> int:
         default_text="same as the source")  # fmt: skip
 @option("--for-guest", field=requests.CloneVolume.for_guest, is_flag=True)
 @option("--label", "labels", field=requests.CloneVolume.labels, multiple=True, metavar="LABEL")
-@option("--attach", metavar="[HEAD]", is_flag=False, flag_value=_HERE, callback=not_empty,
-        shell_complete=head_names, help="Attach the clone to HEAD, or to this host.")  # fmt: skip
+@attach_option
 @option("--wait", is_flag=True, help="Wait until the background copy has finished.")
 @option("--no-wait", is_flag=True,
         help="Return at once. The clone may then include later writes to its source.")  # fmt: skip
@@ -107,13 +107,14 @@ def clone(
         labels=labels,
     )
     with connect() as client:
-        head = this_head(client) if attach == _HERE else attach
+        head = this_head(client) if attach == HERE else attach
         if head:
             check_head(client, head, ask_volume(client, volume).key_id)
         if options.dry_run or no_wait:
             start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
             return
-        jobs = [client.ask(options.apply(request), requests.JobStarted).job]
+        with or_attach(client, new, head, as_json=as_json):
+            jobs = [client.ask(options.apply(request), requests.JobStarted).job]
         try:
             pending = _PendingSnapshot(client, jobs[0].subject)
             jobs[0] = wait_visibly(client, jobs[0], as_json=as_json, until=pending.is_over)

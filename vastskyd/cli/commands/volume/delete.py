@@ -105,9 +105,12 @@ def _describe(client: "Client", name: str, request: requests.ChangeRequest) -> s
         ask_snapshot(client, name)
         check_request(client, request)
         return name
-    count = len(ask_volume(client, name).snapshots)
+    view = ask_volume(client, name)
     check_request(client, request)
-    return f"{name} (with {count} snapshot{'s' * (count > 1)})" if count else name
+    parts = [f"its {view.service.kind} service"] if view.service else []
+    if count := len(view.snapshots):
+        parts.append(f"{count} snapshot{'s' * (count > 1)}")
+    return f"{name} (with {' and '.join(parts)})" if parts else name
 
 
 def _confirm(found: Mapping[str, str]) -> None:

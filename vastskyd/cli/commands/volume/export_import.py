@@ -106,6 +106,6 @@ def import_(name: str, file: str, no_snapshot: bool, yes: bool, as_json: bool) -
         view = volume_here(client, name)
         import_stream(client, reader, view, create_snapshot=not no_snapshot, confirmed=yes)
     if as_json:
-        print_json(copy)
+        print_json(copy, changed=True)
     else:
         say(f"imported {copy.volume}@{copy.snapshot} into volume {view.name}")

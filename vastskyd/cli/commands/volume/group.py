@@ -1,18 +1,21 @@
 """Defines the commands of `vastskyctl volume`."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.volume.arguments import (
+    HERE,
     any_name_argument,
     any_names_argument,
     ask_snapshot,
     ask_volume,
+    attach_option,
     check_head,
     name_argument,
     names_argument,
+    or_attach,
     split_name,
     this_head,
 )
@@ -196,6 +199,10 @@ class WithSize(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         typed = tuple(args)
         try:
+            if "--attach" in args and not ctx.resilient_parsing:
+                size = self.make_parser(ctx).parse_args([*args])[0].get("size")
+                if not (isinstance(size, tuple) and size and size[0][:1] in "0123456789."):
+                    args[args.index("--attach")] += f"={HERE}"  # NAME or SIZE follows, not HEAD
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
             if not error.option_name[1:2].isdigit():
@@ -226,7 +233,7 @@ class WithSize(click.Command):
 @option("--label", "labels", field=requests.CreateVolume.labels, multiple=True, metavar="LABEL")
 @option("--shared", field=requests.CreateVolume.shared, is_flag=True)
 @option("--encrypt", field=requests.CreateVolume.encrypt, is_flag=True)
-@option("--attach", is_flag=True, help="Attach the new volume to this host.")
+@attach_option
 @change_options
 @no_wait_option
 @json_option
@@ -234,21 +241,13 @@ def create(
     name: str,
     size: int,
     shape: Shape,
-    standby: tuple[str, ...],
     transport: str | None,
     cache: str | None,
-    disk_class: str,
-    local_copy: bool,
-    near: str,
-    thin: bool,
-    for_guest: bool,
-    labels: tuple[str, ...],
-    shared: bool,
-    encrypt: bool,
-    attach: bool,
+    attach: str | None,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
+    **members: Any,
 ) -> None:
     """Create a volume.
 
@@ -281,28 +280,22 @@ def create(
     request = requests.CreateVolume(
         name=name,
         size_bytes=size,
-        standby=tuple(NodeId(head) for head in standby),
         transport=Transport(transport) if transport else None,
         cache=CacheMode(cache) if cache else None,
-        disk_class=disk_class,
-        local_copy=local_copy,
-        near=near,
-        thin=thin,
-        for_guest=for_guest,
-        labels=labels,
-        shared=shared,
-        encrypt=encrypt,
+        **members,
         **shape,
     )
     with connect() as client:
-        if attach and encrypt:
+        head = this_head(client) if attach == HERE else NodeId(attach or "")
+        if head and (request.encrypt or attach != HERE):
             status = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus)
-            check_head(client, this_head(client), status.key_id)
+            check_head(client, head, status.key_id if request.encrypt else "")
         if not attach or options.dry_run:
             start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
             return
-        then = options.apply(requests.AttachVolume(volume=name, head=this_head(client)), "attach")
-        run_in_sequence(client, (options.apply(request), then), as_json=as_json)
+        then = options.apply(requests.AttachVolume(volume=name, head=head), "attach")
+        with or_attach(client, name, head, as_json=as_json):
+            run_in_sequence(client, (options.apply(request), then), as_json=as_json)
 
 
 @volume.command(cls=WithSize)

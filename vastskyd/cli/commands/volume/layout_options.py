@@ -1,5 +1,6 @@
 """Defines the options that choose a volume's layout and its number of copies or legs."""
 
+import re
 from collections.abc import Callable
 from functools import wraps
 from typing import Final, TypedDict
@@ -35,7 +36,9 @@ NO_LEGS: Final = Legs(legs=0, auto_legs=False)
 def _legs(ctx: click.Context, param: click.Parameter, value: str | None) -> Legs:
     if value is None:
         return NO_LEGS
-    if value == _AUTO:
+    if found := re.fullmatch(r"([0-9]{1,2})\+([0-9])", value):  # data and parity, as in the output
+        value, ctx.meta["parity"] = str(int(found[1]) + int(found[2])), int(found[2])
+    if value.lower() == _AUTO:
         return Legs(legs=0, auto_legs=True)
     if value not in map(str, _LEGS):
         raise click.BadParameter(f"write {_ranges()}, or {_AUTO}", ctx, param)
@@ -71,6 +74,9 @@ def check_count(layout: Layout, copies: int | None, legs: Legs) -> None:
         raise click.UsageError(
             f"layout {layout} has no parity: use --copies N, or --legs with --layout raid5 or raid6"
         )
+    parity = LAYOUTS[layout].parity_legs
+    if click.get_current_context().meta.get("parity", parity) != parity:
+        raise click.UsageError(f"layout {layout} has N+{parity} legs: change --legs or --layout")
 
 
 def layout_options(command: Callable[..., None]) -> Callable[..., None]:

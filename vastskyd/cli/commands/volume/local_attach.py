@@ -65,7 +65,7 @@ def take(name: str, within_s: float, as_json: bool) -> None:
     with connect(within_s) as client:
         volume = _take(client, name, deadline_s)
     if as_json:
-        print_json(volume)
+        print_json(volume, changed=False)
     else:
         say(f"volume {volume.name} is attached: {volume.device}")
 
@@ -89,7 +89,7 @@ def leave(name: str, within_s: float, as_json: bool) -> None:
     with connect(within_s) as client:
         _leave(client, name, deadline_s)
     if as_json:
-        print_json(requests.Done())
+        print_json(requests.Done(), changed=False)
     else:
         say(f"volume {name} is not attached to this host")
 

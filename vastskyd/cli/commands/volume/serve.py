@@ -130,10 +130,12 @@ def _mount(client: "Client", request: requests.ServeMount, *, wait: bool, as_jso
     while wait and service.state is ServiceState.STARTING and time.monotonic() < deadline_s:
         time.sleep(_PAUSE_S)
         view, service = _service(client, view.id)
-    if as_json:
-        print_json(service)
-    if wait:
-        _check_started(view, service)
+    try:
+        if wait:
+            _check_started(view, service)
+    finally:
+        if as_json:
+            print_json(service)
     if not as_json:
         say(_outcome(view, service))
 

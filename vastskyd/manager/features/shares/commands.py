@@ -47,17 +47,8 @@ def create_share(context: PlanningContext, request: requests.CreateShare) -> Job
     """Records the volume and its share in one transaction, so a refusal leaves nothing behind."""
     if (existing := context.records.volume_named(share_name(request.name))) is not None:
         raise _exists(existing)
-    new_volume = requests.CreateVolume(
-        name=request.name,
-        size_bytes=request.size_bytes,
-        copies=request.copies,
-        layout=request.layout,
-        transport=request.transport,
-        thin=request.thin,
-        encrypt=request.encrypt,
-        legs=request.legs,
-        auto_legs=request.auto_legs,
-    )
+    own = {*request.__struct_fields__} - {*requests.NewShare.__struct_fields__}
+    new_volume = requests.CreateVolume(**{name: getattr(request, name) for name in own})
     creation = create_volume(context, new_volume)
     volume = context.records.volume(creation.subject)
     volume = _record_share(context, volume, request, Mount(create=True))

@@ -1,13 +1,19 @@
 """Defines the base classes of requests, and the answers that many requests share."""
 
+from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.record import Record
+from vastskyd.model.record import Record, SparseRecord
 
 
-class Done(Record):
-    """An empty object: the command succeeded."""
+class Done(SparseRecord):
+    """The command succeeded."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3}
+
+    changed: bool = True
+    """Whether anything was changed, or would be without `--dry-run`."""
 
 
 PAGE_MAX = 500
@@ -49,7 +55,10 @@ class Paged(UserRequest, kw_only=True):
 class JobStarted(Record):
     """The started job. It has no id for a dry run."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3}
+
     job: Job
+    changed: bool = True
 
 
 class JobRequest(ChangeRequest):

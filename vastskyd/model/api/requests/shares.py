@@ -1,5 +1,8 @@
 """Defines the requests about shares: volumes that are served over NFS or SMB."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged
 from vastskyd.model.api.views.shares import NfsAccess
@@ -40,6 +43,8 @@ class NewShare(JobRequest, kw_only=True):
 class CreateShare(NewShare):
     """Creates a volume with an ext4 file system, and shares it."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"disk_class": 3, "labels": 3}
+
     name: str
     """The name of the share and of its volume."""
     size_bytes: int
@@ -58,6 +63,10 @@ class CreateShare(NewShare):
     """With parity: the number of legs, each on a different host; 0 uses all hosts."""
     auto_legs: bool = False
     """With parity: use all hosts, and add a leg when a host is added."""
+    disk_class: str = ""
+    """Store the volume only on disks of this class."""
+    labels: tuple[str, ...] = ()
+    """The volume's labels, each `KEY` or `KEY=VALUE`."""
 
 
 class ShareVolume(NewShare):

@@ -320,6 +320,8 @@ class VolumeView(Record):
 class ServedAt(Record):
     """The connection settings of a volume's iSCSI target."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3}
+
     target: str
     """The target's name."""
     portals: tuple[str, ...]
@@ -328,6 +330,8 @@ class ServedAt(Record):
     """The user's name for CHAP."""
     secret: str
     """The secret for CHAP."""
+    changed: bool = True
+    """Whether the request changed anything."""
 
     def __repr__(self) -> str:
         return f"ServedAt(target={self.target!r}, portals={self.portals!r}, user={self.user!r})"
