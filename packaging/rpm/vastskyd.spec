@@ -148,6 +148,9 @@ ZSH_COMPLETIONS=%{zsh_completions_dir} sh packaging/install-system-files %{build
 install -d -m 755 %{buildroot}%{_rundir}/vastsky/export
 install -D -m 644 -p -t %{buildroot}%{_docdir}/%{name} CONTRIBUTING.md README.md docs/tutorial.md
 cp -pr docs/guide docs/images docs/internals docs/reference %{buildroot}%{_docdir}/%{name}
+# Prometheus configurations name these paths of release 0.3.0.
+install -d %{buildroot}%{_docdir}/%{name}/metrics
+ln -s ../reference/metrics/alerts.yaml ../reference/metrics/dashboard.json %{buildroot}%{_docdir}/%{name}/metrics
 
 %check
 # The object store's dependencies are optional.
@@ -164,7 +167,7 @@ cp -pr docs/guide docs/images docs/internals docs/reference %{buildroot}%{_docdi
 if [ $1 -eq 0 ]; then
     %{_libexecdir}/vastskyd/refuse-removal || exit 1
 fi
-%systemd_preun vastskyd.service
+%systemd_preun vastskyd.service vastsky-notify.service
 
 %postun
 %systemd_postun_with_restart vastskyd.service

@@ -253,7 +253,7 @@ def test_every_change_has_a_dry_run() -> None:
               ("volume", "take"), ("volume", "leave"), ("volume", "import"),
               ("cluster", "key", "create"), ("cluster", "key", "load")}  # fmt: skip
     reads = {"status", "top", "list", "show", "explain", "wait", "events", "changes", "export"}
-    reads |= {"ca", "locate"}
+    reads |= {"report", "ca", "locate"}
     acts = {path for path in _commands(main) if path[-1] not in reads}
     without_key = {("share", "user", "add"), ("share", "user", "password")}  # test_share.py
     without_key.add(("objects", "key", "add"))  # test_objects.py

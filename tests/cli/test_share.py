@@ -86,7 +86,7 @@ def test_a_failed_start_prints_no_mount_commands(run: Run, cluster: FakeCluster)
 
 def test_listings(run: Run) -> None:
     row = run("share", "list").stdout.splitlines()[1]
-    assert " ".join(row.split()) == "data 4.0 GiB 192.0.2.10 m1 store2 nfs, smb 3 serving -"
+    assert " ".join(row.split()) == "data 4.0 GiB 192.0.2.10 m1 store2 nfs, smb 3 serving 25% -"
     assert f"{LAN},ro" in run("share", "show", "data").stdout
     assert run("share", "user", "list", "data").stdout.split() == ["USER", "UID", "alice", "1000"]
 

@@ -159,7 +159,9 @@ SHARE = views.ShareView(
     state=ServiceState.SERVING, message="", address="192.0.2.10/24", gateway="", head="m1",
     standby=(NodeId("store2"),), nfs=(views.NfsAccess(network="192.0.2.0/24", read_only=True),),
     smb=True, users=(views.ShareUserView(name="alice", uid=1000),), clients=3,
-    nfs_source="192.0.2.10:/", smb_source="//192.0.2.10/data",
+    nfs_source="192.0.2.10:/", used_bytes=GIB,
+    free_bytes=3 * GIB,
+    smb_source="//192.0.2.10/data",
 )  # fmt: skip
 SET = views.StorePartView(
     id=1, volume="media-set-1", volume_id=VolumeId("v8"), size_bytes=4 * GIB, health="redundant",

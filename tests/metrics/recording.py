@@ -17,7 +17,8 @@ from vastskyd.simulator.loop import EPOCH_S
 RULES = Path(__file__).resolve().parents[2] / "docs/reference/metrics/alerts.yaml"
 INTERVAL_S = 30
 LIMIT_S = 60
-FIRING = 'group by (alertname) (ALERTS{alertstate="firing"})'
+GENERAL = "Vastsky(Problem|ClusterDown|HostNotScraped)"
+FIRING = f'group by (alertname) (ALERTS{{alertstate="firing", alertname!~"{GENERAL}"}})'
 
 
 class Recording:
@@ -31,29 +32,45 @@ class Recording:
         self.scrapes = 0
 
     async def run(self, minutes: float) -> None:
-        """Scrapes all hosts that are up, as long as that."""
+        """Scrapes all hosts for that long."""
         for _ in range(round(minutes * 60 / INTERVAL_S)):
-            for host in sorted(self._cluster.world.daemons):
+            for host in sorted(self._cluster.world.hosts):
                 self._take(host)
             self.scrapes += 1
             await asyncio.sleep(INTERVAL_S)
 
     def _take(self, host: str) -> None:
-        for (name, labels), value in self._scraper.scrape(host).items():
+        found = self._scraper.scrape(host) if host in self._cluster.world.daemons else {}
+        for (name, labels), value in {**found, ("up", ()): float(bool(found))}.items():
             # promtool's clock begins at 0.
             start_s = EPOCH_S + self._began_s if name.endswith("_timestamp_seconds") else 0.0
-            key = name, (("instance", host), *labels)
+            key = name, (("job", "storage"), ("instance", host), *labels)
             values = self.series.setdefault(key, [])
             values += [None] * (self.scrapes - len(values))
             values.append(value - start_s)
 
     def check(self, firing: dict[float, set[str]]) -> None:
-        """Fails unless these alerts, and no others, fire after so many minutes."""
+        """Fails unless these alerts, and no others but GENERAL, fire after so many minutes."""
+        self.expect(expectations(firing))
+
+    def expect(self, expected: list[dict[str, object]]) -> None:
         series = [
             {"series": _selector(*key), "values": " ".join(_notation(values, self.scrapes))}
             for key, values in self.series.items()
         ]
-        evaluate(series, expectations(firing))
+        evaluate(series, expected)
+
+
+def general_alerts(minutes: float, *alerts: tuple[str, str, str]) -> dict[str, object]:
+    """Returns promtool's test that of GENERAL, exactly these names, kinds and severities fire."""
+    names = ("alertname", "kind", "severity")
+    labels = (tuple((k, v) for k, v in zip(names, each, strict=True) if v) for each in alerts)
+    firing = f'ALERTS{{alertstate="firing", alertname=~"{GENERAL}"}}'
+    return {
+        "expr": f"group by ({', '.join(names)}) ({firing})",
+        "eval_time": f"{round(minutes * 60)}s",
+        "exp_samples": [{"labels": _selector("", each), "value": 1} for each in labels],
+    }
 
 
 def expectations(firing: Mapping[float, Iterable[str]]) -> list[dict[str, object]]:

@@ -7,11 +7,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.metrics.recording import RULES, Recording, evaluate, expectations, promtool
+from tests.metrics.recording import (
+    RULES,
+    Recording,
+    evaluate,
+    expectations,
+    general_alerts,
+    promtool,
+)
 from tests.metrics.scraping import Scraper
-from tests.sim import backups, served, shapes, stores
+from tests.sim import backups, served, shapes, shares, stores
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import skip
+from tests.sim.fixtures.legs import flip, scrub
 from tests.sim.fixtures.recovery import lose
 from tests.sim.fixtures.volumes import attached, legs_on, simulate
 from vastskyd.model.api import requests
@@ -46,6 +54,89 @@ def test_the_rules_are_valid() -> None:
     promtool("check", "rules", str(RULES))
 
 
+def test_scrub_mismatch_degraded_volume_and_dead_cluster() -> None:
+    async def body(cluster: SimCluster, recording: Recording) -> None:
+        await attached(cluster, copies=3)
+        await recording.run(6)
+        flip(cluster, 0, 0, 9000)
+        flip(cluster, 0, 1, 9001)
+        await scrub(cluster)
+        await recording.run(6)
+        cluster.world.power_cut(await store_of(cluster))
+        await recording.run(7)
+        for host in tuple(cluster.world.daemons):
+            cluster.world.power_cut(host)
+        await recording.run(3)
+        differ = ("VastskyProblem", "copies-differ", "critical")
+        away = [("VastskyProblem", k, "warning") for k in ("volume-degraded", "node-unreachable")]
+        silent = ("VastskyHostNotScraped", "", "warning")
+        recording.expect(
+            [
+                general_alerts(5.5),
+                general_alerts(11.5, differ),
+                general_alerts(18.5, differ, *away, silent),
+                general_alerts(21.5, ("VastskyClusterDown", "", "critical"), silent),
+            ]
+        )
+
+    record(body)
+
+
+def test_each_kind_of_problem_raises_an_alert() -> None:
+    """tests/manager/test_events.py checks that the manual lists all kinds of the source."""
+    manual = (RULES.parents[2] / "man/vastskyd.8.md").read_text().partition("\n# PROBLEMS\n")[2]
+    kinds = re.findall(r"\*\*([a-z-]+)\*\*(?=.* \((info|warning|error)\)$)", manual, re.M)
+    assert len(kinds) > 30
+    levels = {"warning": "warning", "error": "critical"}
+    series = [f'vastsky_problems{{kind="{kind}", severity="{level}"}}' for kind, level in kinds]
+    firing = [("VastskyProblem", kind, levels[level]) for kind, level in kinds if level != "info"]
+    evaluate([{"series": each, "values": "1x12"} for each in series], [general_alerts(6, *firing)])
+
+
+def test_no_problem_bypasses_the_metric() -> None:
+    """The metric counts what `find_problems` returns, and the two problems of the database."""
+    manager = RULES.parents[3] / "vastskyd/manager"
+    sources = {path.relative_to(manager): path.read_text() for path in manager.rglob("*.py")}
+    others = {
+        str(path): kinds
+        for path, text in sources.items()
+        if path.parts[0] != "features" and path.name != "problems.py"
+        if (kinds := re.findall(r"\bProblem\(\s*([^,]*)", text))
+    }
+    assert others == {name: ['kind="database"'] for name in ("record_store.py", "recovery_mode.py")}
+
+
+def test_the_database_cannot_be_written() -> None:
+    async def body(cluster: SimCluster, recording: Recording) -> None:
+        cluster.world.full_stores["h1"] = None
+        with pytest.raises(NoSpaceError):
+            await cluster.create()
+        await recording.run(0.5)
+        (labels,) = (dict(each) for name, each in recording.series if name == "vastsky_problems")
+        assert (labels["kind"], labels["severity"]) == ("database", "error")
+
+    record(body)
+
+
+def test_a_share_fills_up_and_is_grown() -> None:
+    async def body(cluster: SimCluster, recording: Recording) -> None:
+        await cluster.do(shares.new_share(head="n2"))
+        for used_bytes in (21 * MIB, 21 * MIB + 4096, 22 * MIB):
+            assert not await served.problem_kinds(cluster)
+            served.steps_on(cluster, "n2", "docs").used_bytes = used_bytes
+            await recording.run(1)
+            view = await shares.share_view(cluster)
+            assert (view.used_bytes, view.free_bytes) == (used_bytes, 24 * MIB - used_bytes)
+        await recording.run(5)
+        await cluster.do(requests.GrowVolume(volume="docs", size_bytes=32 * MIB))
+        await recording.run(1)
+        low = general_alerts(7.5, ("VastskyProblem", "service-lacks-space", "warning"))
+        firing = expectations({7: (), 7.5: {"VastskyShareSpaceLow"}, 8.5: ()})
+        recording.expect([*firing, low, general_alerts(8.5)])
+
+    record(body, served.hosts)
+
+
 def test_unreachable_host_without_space_to_rebuild() -> None:
     async def body(cluster: SimCluster, recording: Recording) -> None:
         await attached(cluster, copies=3)
@@ -64,7 +155,7 @@ def test_a_storage_host_is_off_for_maintenance() -> None:
         await cluster.do(requests.MaintainNode(node=NodeId("s1"), for_s=600.0))
         cluster.world.power_cut("s1")
         await recording.run(9)
-        recording.check({8.5: set()})
+        recording.expect([*expectations({8.5: ()}), general_alerts(8.5)])
         await recording.run(11)
         away = {"VastskyNodeAway", "VastskyVolumeDegraded", "VastskyNoRoomForRebuild"}
         recording.check({19.5: away})
@@ -103,8 +194,9 @@ def test_the_database_is_lost() -> None:
     async def body(cluster: SimCluster, recording: Recording) -> None:
         await recording.run(1)
         await lose(cluster)
-        await recording.run(2)
-        recording.check({1: set(), 2.5: {"VastskyDatabaseLost"}})
+        await recording.run(6)
+        lost = general_alerts(6.5, ("VastskyProblem", "database", "critical"))
+        recording.expect([*expectations({1: (), 2.5: {"VastskyDatabaseLost"}}), lost])
 
     record(body)
 

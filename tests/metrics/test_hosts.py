@@ -19,6 +19,7 @@ from vastskyd.simulator.loop import EPOCH_S
 
 INITIATOR = "iqn.2026-01.com.example:client"
 OF_STORES = {name for name in METRICS if name.startswith("vastsky_store_")}
+OF_MOUNTS = {"vastsky_service_used_bytes", "vastsky_service_free_bytes"}
 
 
 def names(found: Scrape) -> set[str]:
@@ -51,7 +52,7 @@ def test_each_host_serves_what_it_knows() -> None:
         scraper.statistics.by_device = {"/dev/vastsky/v": IO, "/dev/sda": IO}
         with scraper.endpoint:
             found = {host: scraper.scrape(host) for host in ("h1", "h2", "s2")}
-        assert names(found["h1"]) == names_of("each host", "the manager") - OF_STORES
+        assert names(found["h1"]) == names_of("each host", "the manager") - OF_STORES - OF_MOUNTS
         assert names(found["h2"]) == names_of("each host", "heads") - OF_STORES
         assert names(found["s2"]) == names_of("each host", "storage hosts")
         volume = cluster.state_of("v")

@@ -106,6 +106,8 @@ def test_files_are_in_the_expected_packages(packages: dict[str, Package]) -> Non
     pages = {str(path) for path in manual if path.parts[0] != "man"}
     pages |= {"CONTRIBUTING.md", "README.md"}
     place = "/usr/share/doc/vastskyd"
+    released = {f"{place}/metrics/{name}" for name in ("alerts.yaml", "dashboard.json")}
+    assert released <= packages["vastskyd-doc"].files
     assert documents(packages["vastsky-client"]) == {f"{place}/{name}" for name in FOR_THE_CLIENT}
     assert documents(packages["vastskyd-doc"]) == {
         f"{place}/{name}" for name in pages - FOR_THE_CLIENT

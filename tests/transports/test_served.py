@@ -177,6 +177,14 @@ def test_a_failed_file_system_is_not_called_ready(host, mounts, errors, problem)
         assert "address" in host.running
 
 
+def test_the_space_of_the_hosts_mount_is_reported(host):
+    host.do("serve", SHARE)
+    assert host.do("status", ID).space == (0, 0)
+    (host.root / "proc/1/root/srv/vastsky/docs").mkdir(parents=True)
+    found = os.statvfs(host.root)
+    assert 0 < sum(host.do("status", ID).space) <= found.f_blocks * found.f_frsize
+
+
 def test_only_root_can_read_the_settings(host):
     host.do("serve", SHARE)
     assert host.directory.stat().st_mode & 0o077 == 0

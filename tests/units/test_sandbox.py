@@ -26,6 +26,7 @@ EXPOSURE_MOST = {
     "vastsky-attach@.service": 10,
     "vastsky-backup@.service": 14,
     "vastsky-backup-job@.service": 39,
+    "vastsky-notify.service": 74,
     "vastsky-smb@.service": 29,
     "vastsky-tickle@.service": 21,
     "vastsky-sync@.service": 17,
@@ -187,7 +188,9 @@ OPEN = {
 
 
 def test_each_unit_has_an_exposure_limit() -> None:
-    assert EXPOSURE_MOST.keys() == OPEN.keys() == {path.name for path in UNITS.glob("*.service")}
+    # It runs a program of the administrator, whose needs are unknown.
+    assert EXPOSURE_MOST.keys() ^ OPEN.keys() == {"vastsky-notify.service"}
+    assert EXPOSURE_MOST.keys() == {path.name for path in UNITS.glob("*.service")}
 
 
 def analyze(*words: str) -> subprocess.CompletedProcess[str]:

@@ -75,4 +75,11 @@ MUTANTS = (
         ("else view.head == me):", "else view.head):"),
         f"{_TAKEN}::test_the_volume_of_another_host_is_left_alone",
     ),
+    mutant(
+        "running-reports-secrets",
+        "a bug report has the secrets that logs quote",
+        "vastskyd/cli/report.py",
+        ('_SECRET.sub("REDACTED", text)', "text"),
+        "tests/live/test_report.py::test_logs_are_redacted_and_failed_sources_are_listed",
+    ),
 )  # fmt: skip

@@ -30,6 +30,7 @@ _COMMANDS = LazyCommands(
         "backup": "backup.group:backup",
         "job": "job:job",
         "events": "events:events",
+        "report": "report:report",
         "config": "config:config",
         "cluster": "cluster.group:cluster",
         "join": "cluster.group:join",

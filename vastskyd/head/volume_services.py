@@ -19,6 +19,7 @@ from vastskyd.ports.volume_target import ServedVolume, ServiceStatus, VolumeTarg
 log = logging.getLogger(__name__)
 
 POLL_S = 5.0
+SPACE_REPORT_S = 30.0
 RETRY_FIRST_S = 1.0
 RETRY_MAX_S = 60.0
 # Clocks are rounded, and a pause of zero would repeat the pass at once.
@@ -68,6 +69,7 @@ class VolumeServices:
         self._withdrawn = False
         self._status = ServiceStatus()
         self._clients = 0
+        self._space, self._space_due_s = (0, 0), 0.0
         self._failures = 0
         self._retry_s = 0.0
         self._error: VastskyError | None = None
@@ -124,6 +126,8 @@ class VolumeServices:
             drained=drain.drained,
             drain_problem=drain.drain_problem[:TEXT_LENGTH_MAX],
             problem=self.problem,
+            used_bytes=self._space[0],
+            free_bytes=self._space[1],
         )
 
     def set_goal(self, goal: ServiceGoal) -> None:
@@ -278,6 +282,7 @@ class VolumeServices:
         self._forget()
 
     def _forget(self) -> None:
+        self._space = (0, 0)
         self._present = self._applied = None
         self.claims = self._versions = frozenset()
         self._status, self._clients, self._poll_problem = ServiceStatus(), 0, ""
@@ -292,6 +297,10 @@ class VolumeServices:
             self._poll_problem = as_vastsky_error(f"serving volume {self._volume}", raised).message
         else:
             self._poll_problem = ""
+        # Each change wakes up the manager, so those below 1% are reported less often.
+        space, now_s = self._status.space, self._clock.monotonic_s()
+        if now_s >= self._space_due_s or abs(space[1] - self._space[1]) > sum(space) // 100:
+            self._space, self._space_due_s = space, now_s + SPACE_REPORT_S
         self._publish()
 
     def _publish(self) -> None:

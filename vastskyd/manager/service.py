@@ -156,7 +156,8 @@ class Manager:
         self._passes, self._passes_s = 0, 0.0
 
     def metrics(self) -> Steps:
-        return manager_metrics(self._context, self._passes, self._passes_s, self._store.waited_s)
+        work = (self._passes, self._passes_s, self._store.waited_s)
+        return manager_metrics(self._context, *work, is_writable=not self._store.error)
 
     @property
     def records(self) -> ClusterState:

@@ -35,6 +35,13 @@ class Metric(msgspec.Struct, frozen=True):
         return MetricKind.COUNTER if self.name.endswith("_total") else MetricKind.GAUGE
 
 
+PROBLEMS = Metric(
+    "vastsky_problems",
+    "The number of problems in `vastskyctl status`; only current kinds have a series",
+    ("kind", "severity"),
+)
+DATABASE_PROBLEM = ("database", "error")
+
 Series = tuple[tuple[str, ...], float]
 """The label values and the sample value of a series."""
 

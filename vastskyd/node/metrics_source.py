@@ -7,7 +7,7 @@ from typing import Final
 
 from vastskyd.metrics.pace import paced
 from vastskyd.model.errors import VastskyError
-from vastskyd.model.metrics import Family, Metric, single
+from vastskyd.model.metrics import DATABASE_PROBLEM, PROBLEMS, Family, Metric, single
 from vastskyd.node import local_metrics
 from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.gateway_metrics import gateway_metrics
@@ -69,6 +69,8 @@ async def _managers(member: ClusterNode) -> AsyncGenerator[Family, None]:
         return
     steps = member.manager.metrics()
     yield single(RECOVERY, steps is None)
-    if steps is not None:
+    if steps is None:
+        yield Family(PROBLEMS, ((DATABASE_PROBLEM, 1),))
+    else:
         async for family in paced(steps):
             yield family

@@ -51,6 +51,8 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     """Whether `disconnect` was called since the last `stop`."""
     gateway: GatewayReport | None = None
     """Set while the volume's gateway runs."""
+    space: tuple[int, int] = (0, 0)
+    """The used and available bytes of a mounted file system, except an object store's."""
 
 
 class VolumeTarget(Protocol):

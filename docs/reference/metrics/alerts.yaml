@@ -4,6 +4,43 @@
 groups:
   - name: vastsky-cluster
     rules:
+      - alert: VastskyProblem
+        # Two kinds are expected while a host is offline for maintenance.
+        expr: >-
+          max without (instance) (vastsky_problems{severity!="info"}
+          unless (vastsky_problems{kind=~"volume-degraded|manager-away"}
+          and on (job) (vastsky_node_up == 0 and vastsky_node_maintenance == 1))) > 0
+        for: 5m
+        labels:
+          severity: '{{ if eq $labels.severity "error" }}critical{{ else }}warning{{ end }}'
+        annotations:
+          summary: "The cluster has a problem: {{ $labels.kind }} ({{ $value }})"
+          description: Run `vastskyctl status` for details. vastskyd(8) explains the kinds.
+
+      - alert: VastskyClusterDown
+        expr: >-
+          group by (job) (up{job=~"(?i).*vastsky.*"} or (up and on (job) last_over_time(vastsky_build_info[1d])))
+          unless on (job) vastsky_manager_recovery_mode
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: No manager of {{ $labels.job }} can be scraped
+          description: The cluster may be down, and most other alerts cannot fire. Check the manager's host, and vastskyd on it.
+
+      - alert: VastskyHostNotScraped
+        # Suppressed while as many hosts are offline for maintenance.
+        expr: >-
+          (up{job=~"(?i).*vastsky.*"} or (up and on (job) last_over_time(vastsky_build_info[1d]))) == 0
+          unless on (job)
+          count by (job) (up == 0) <= count by (job) (vastsky_node_up == 0 and vastsky_node_maintenance == 1)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Host {{ $labels.instance }} cannot be scraped
+          description: Check the host, vastskyd on it, and the [metrics] table of its configuration.
+
       - alert: VastskyManagerAway
         expr: avg by (job) (vastsky_manager_reachable) < 0.5
         for: 1m
@@ -132,6 +169,15 @@ groups:
         annotations:
           summary: Volume {{ $labels.volume }} is not being served ({{ $labels.kind }})
           description: Its clients are blocked. `vastskyctl volume show {{ $labels.volume }}` shows the cause.
+
+      - alert: VastskyShareSpaceLow
+        expr: vastsky_service_used_bytes > 9 * vastsky_service_free_bytes
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Less than 10% of {{ $labels.kind }} {{ $labels.volume }} is free
+          description: Delete files, or run `vastskyctl volume grow {{ $labels.volume }} SIZE`.
 
   - name: vastsky-object-stores
     rules:

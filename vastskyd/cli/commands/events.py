@@ -3,6 +3,7 @@
 import time
 from contextlib import suppress
 from datetime import datetime
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -40,9 +41,22 @@ def _since_s(ctx: click.Context, param: click.Parameter, value: str | None) -> f
 @option("--subject", "about", old_name="--about", field=requests.ListEvents.subject, default="",
         metavar="NAME")  # fmt: skip
 @option("--severity", field=requests.ListEvents.severity, type=choice(Severity), default="info")
+@option("--exec", "program", metavar="PROGRAM",
+        type=click.Path(exists=True, dir_okay=False, executable=True, path_type=Path),
+        help="Run PROGRAM for each new event and lasting problem, until Ctrl-C.")  # fmt: skip
+@option("--cursor-file", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE",
+        help="With --exec: keep the position in FILE, and resume from there.")  # fmt: skip
 @json_option
 def events(
-    since: float, follow: bool, lines: int | None, about: str, severity: str, as_json: bool
+    *,
+    follow: bool,
+    since: float,
+    lines: int | None,
+    about: str,
+    severity: str,
+    program: Path | None,
+    cursor_file: Path | None,
+    as_json: bool,
 ) -> None:
     """Print the cluster's recent events, oldest first.
 
@@ -53,9 +67,16 @@ def events(
 
     With --json: EventList; one Event per line with --follow.
     \f
-    vastskyd(8) lists the kinds of events.
+    vastskyd(8) lists the kinds of events, and describes PROGRAM under vastsky-notify.service.
     """
     lines = (BATCH if since else 20) if lines is None else lines
+    if (program and (about or since)) or (cursor_file and not program):
+        raise click.UsageError("--cursor-file needs --exec, which excludes --subject and --since")
+    if program:
+        from vastskyd.cli.notify import Notifier  # noqa: PLC0415 - slow to load
+
+        wanted = requests.ListEvents(severity=Severity(severity), limit=BATCH)
+        Notifier(program, wanted, cursor_file).run()
     with connect() as client:
         wanted = requests.ListEvents(subject=about, severity=Severity(severity))
         # At least one: --follow continues after its number.

@@ -7,17 +7,19 @@ import click
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import json_option, option
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import paint, print_list, print_properties, say
+from vastskyd.cli.output.text import cell, paint, print_json, print_list, print_properties, say
 from vastskyd.cli.output.volume import may_fail
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import UnreachableError
+from vastskyd.model.errors import UnreachableError, VastskyError
 from vastskyd.model.units import format_size
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
 
+CHECK_TIMEOUT_S = 30.0
+_CHECK_STATES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")  # by exit code
 _COLUMNS = (
     Column("VOLUME"), Column("DEVICE", spare=1), Column("STATE"), Column("MESSAGE", least=24),
 )  # fmt: skip
@@ -26,18 +28,25 @@ _COLUMNS = (
 @click.command()
 @watch_option
 @option("--local", is_flag=True, help="Show this host's state without contacting the manager.")
+@option("--check", is_flag=True, help="Exit like a monitoring plugin: 0 OK, 1 warning, 2 critical"
+        " or unreachable, 3 unknown.")  # fmt: skip
 @json_option
-def status(watch: bool, local: bool, as_json: bool) -> None:
+def status(watch: bool, local: bool, check: bool, as_json: bool) -> None:
     """Show the cluster's health, problems and capacity.
 
     If the manager is unreachable, the state of this host and its volumes is shown instead.
 
     \b
-    Example:
+    Examples:
       vastskyctl status --watch
+      vastskyctl status --check
 
     With --json: ClusterStatus; LocalView with --local.
     """
+    if check and (watch or local):
+        raise click.UsageError("--check cannot be combined with --watch or --local")
+    if check:
+        click.get_current_context().exit(_check(as_json))
     with connect() as client:
         if local:
             print_answer(lambda: _local(client), _show_local, as_json=as_json, watch=watch)
@@ -51,6 +60,27 @@ def status(watch: bool, local: bool, as_json: bool) -> None:
             if not as_json:
                 _show_local(_local(client))
             raise
+
+
+def _check(as_json: bool) -> int:
+    """Prints the state with the worst problem, then the other problems. Returns the exit code."""
+    from vastskyd.cli.client import Client  # noqa: PLC0415 - slow to load
+
+    try:
+        with Client(timeout_s=CHECK_TIMEOUT_S, may_start=False) as client:
+            view = client.ask(requests.ShowStatus(brief=not as_json), views.ClusterStatus)
+    except VastskyError as error:
+        code, lines = 2 if isinstance(error, UnreachableError) else 3, [error.message]
+    else:
+        severities = {each.severity.value for each in view.worst_problems}
+        code = 2 if "error" in severities else int("warning" in severities)
+        lines = [each.message for each in view.worst_problems] or [f"volumes: {_volumes(view)}"]
+        if as_json:
+            print_json(view)
+            return code
+    text = "\n".join(map(cell, lines)).replace("|", "/")  # a bar starts performance data
+    click.echo(f"VASTSKY {_CHECK_STATES[code]}: {text}", err=as_json)
+    return code
 
 
 def _local(client: "Client") -> views.LocalView:

@@ -14,7 +14,7 @@ from vastskyd.model.units import format_size
 _COLUMNS = (
     Column("SHARE"), Column("SIZE", spare=4), Column("ADDRESS"), Column("HEAD", spare=1),
     Column("STANDBY", spare=3), Column("SERVES", spare=2), Column("CLIENTS", spare=5),
-    Column("STATE"), Column("MESSAGE", least=24),
+    Column("STATE"), Column("USED", spare=1), Column("MESSAGE", least=24),
 )  # fmt: skip
 
 
@@ -26,8 +26,13 @@ def _row(share: views.ShareView) -> tuple[str, ...]:
     protocols = (name for name, used in (("nfs", share.nfs), ("smb", share.smb)) if used)
     return (
         share.name, format_size(share.size_bytes), _ip(share), share.head, ", ".join(share.standby),
-        ", ".join(protocols), str(share.clients), paint(share.state), share.message,
+        ", ".join(protocols), str(share.clients), paint(share.state), _used(share), share.message,
     )  # fmt: skip
+
+
+def _used(share: views.ShareView) -> str:
+    total_bytes = share.used_bytes + share.free_bytes
+    return f"{share.used_bytes / total_bytes:.0%}" if total_bytes else ""
 
 
 def show_share(share: views.ShareView) -> None:
@@ -38,6 +43,8 @@ def show_share(share: views.ShareView) -> None:
             ("State", paint(share.state)),
             ("Message", share.message),
             ("Size", format_size(share.size_bytes)),
+            ("Used", _used(share) and f"{format_size(share.used_bytes)} ({_used(share)})"),
+            ("Free", _used(share) and format_size(share.free_bytes)),
             ("Health", paint(share.health)),
             ("Address", share.address),
             ("Gateway", share.gateway),

@@ -19,6 +19,7 @@ from vastskyd.manager.derived.health import (
     volume_health,
 )
 from vastskyd.manager.derived.job_progress import with_progress
+from vastskyd.manager.derived.problems import find_problems, volume_problems
 from vastskyd.manager.derived.space import Space
 from vastskyd.manager.derived.versions import version_of
 from vastskyd.manager.state.context import PlanningContext
@@ -27,7 +28,15 @@ from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Disk, DiskState, Volume
 from vastskyd.model.ids import JobId, VolumeId
-from vastskyd.model.metrics import SERIES_MAX, Family, Metric, Steps, single
+from vastskyd.model.metrics import (
+    DATABASE_PROBLEM,
+    PROBLEMS,
+    SERIES_MAX,
+    Family,
+    Metric,
+    Steps,
+    single,
+)
 
 _VOLUME: Final = ("volume", "volume_id")
 _DISK: Final = ("node", "disk", "disk_id")
@@ -117,7 +126,7 @@ COMMIT_TIME = Metric(
 )
 
 METRICS = (
-    PASSES, PASS_TIME, COMMIT_TIME,
+    PROBLEMS, PASSES, PASS_TIME, COMMIT_TIME,
     CLUSTER, CAPACITY, USED, FREE, FREE_UNREACHABLE, FREE_UNSCHEDULABLE, CA_EXPIRY, NODE, NODE_UP,
     NODE_MAINTENANCE, NODE_EXPIRY, DISKS, DISK_STATE, DISK_SLOW,
     VOLUMES, VOLUME_HEALTH, VOLUME_SIZE, VOLUME_COPIES, VOLUME_TOLERANCE, VOLUME_ATTACHED,
@@ -133,18 +142,21 @@ _WORST_FIRST: Final = (
 
 Look = Callable[[], PlanningContext]
 """Returns the manager's current state."""
+_Problems = Counter[tuple[str, str]]
 
 
-def manager_metrics(look: Look, passes: int, passes_s: float, commits_s: float) -> Steps:
+def manager_metrics(
+    look: Look, passes: int, passes_s: float, commits_s: float, *, is_writable: bool
+) -> Steps:
     """Yields all of the manager's metric families."""
     yield single(PASSES, passes)
     yield single(PASS_TIME, passes_s)
     yield single(COMMIT_TIME, commits_s)
     if look().records.cluster:
-        yield from cluster_metrics(look)
+        yield from cluster_metrics(look, is_writable=is_writable)
 
 
-def cluster_metrics(look: Look) -> Steps:
+def cluster_metrics(look: Look, *, is_writable: bool = True) -> Steps:
     context = look()
     cluster = context.records.the_cluster()
     yield Family(CLUSTER, (((cluster.id, cluster.name), 1),))
@@ -154,7 +166,10 @@ def cluster_metrics(look: Look) -> Steps:
     yield from _nodes(look())
     yield from _space(look)
     yield from _disks(look)
-    yield from _volumes(look)
+    problems = _Problems(() if is_writable else (DATABASE_PROBLEM,))
+    yield from _volumes(look, problems)
+    problems.update((each.kind, each.severity.value) for each in find_problems(look(), {}))
+    yield Family(PROBLEMS, problems.items())
     yield from _jobs(look)
     yield from service_metrics.service_metrics(look)
     for extension in context.extensions:
@@ -218,8 +233,8 @@ def _disk_ids(disk: Disk) -> tuple[str, str, str]:
 _Found = dict[Health, list[VolumeId]]
 
 
-def _volumes(look: Look) -> Steps:
-    found = yield from _assessed(look)
+def _volumes(look: Look, problems: _Problems) -> Steps:
+    found = yield from _assessed(look, problems)
     context = look()
     unwell = {health: len(some) for health, some in found.items() if health is not Health.REDUNDANT}
     unwell[Health.UNKNOWN] += context.pending.omitted_count
@@ -240,14 +255,17 @@ def _volumes(look: Look) -> Steps:
     yield from _tolerances(look, [volume for volume, _ in shown])
 
 
-def _assessed(look: Look) -> Generator[None, bool | None, _Found]:
-    """Returns the volumes that may be unhealthy, grouped by health. All others are redundant."""
+def _assessed(look: Look, problems: _Problems) -> Generator[None, bool | None, _Found]:
+    """Returns the volumes that may be unhealthy, grouped by health, and counts their problems."""
     context = look()
     found: _Found = {health: [] for health in Health}
     for volume_id in [volume.id for volume in context.volumes_to_show()]:
         volume = context.records.volumes.get(volume_id)
         if volume is not None:
-            found[volume_health(context, volume)[0]].append(volume_id)
+            health, why = volume_health(context, volume)
+            found[health].append(volume_id)
+            for each in volume_problems(context, volume, health, why):
+                problems[each.kind, each.severity.value] += 1
         if (yield None):
             context = look()
     return found

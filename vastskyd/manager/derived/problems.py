@@ -22,7 +22,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name, segment_n
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.node_status import NodeStatus
-from vastskyd.manager.state.services import mount_problem
+from vastskyd.manager.state.services import mount_problem, service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.model.api.views import Problem, SubjectType
@@ -58,7 +58,7 @@ def find_problems(context: PlanningContext, healths: Healths) -> list[Problem]:
         if disk.state is not DiskState.ONLINE or disk.smart is not None or disk.slow:
             found += _of_disk(context, disk)
     for volume_id, (health, why) in healths.items():
-        found += _of_volume(context, context.records.volumes[volume_id], health, why)
+        found += volume_problems(context, context.records.volumes[volume_id], health, why)
     for extension in context.extensions:
         found += extension.problems(context)
     if omitted_count := context.pending.omitted_count:
@@ -245,7 +245,7 @@ def _latency_note(context: PlanningContext, disk: Disk) -> str:
     return f": a request takes {status.slow_ms / 1000:.1f} s, which delays the volumes on it"
 
 
-def _of_volume(
+def volume_problems(
     context: PlanningContext, volume: Volume, health: Health, why: str
 ) -> Iterator[Problem]:
     def problem(kind: str, severity: Severity, message: str) -> Problem:
@@ -268,6 +268,10 @@ def _of_volume(
     if volume.attachment is not None and (failure := mount_problem(context, volume)):
         message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
         yield problem("service-failed", Severity.ERROR, message)
+    if (report := service_report(context, volume)) and report.is_nearly_full:
+        grow = f"enlarge it with `vastskyctl volume grow {volume.name} SIZE`"
+        message = f"the file system of volume {volume.name} is over 90% full; {grow}"
+        yield problem("service-lacks-space", Severity.WARNING, message)
     if said_of_copies := undecided(volume):
         message = f"volume {volume.name}: {said_of_copies}"
         yield problem("copies-differ", Severity.ERROR, message)

@@ -3,11 +3,11 @@
 from collections.abc import Callable
 from typing import Final
 
-from vastskyd.manager.derived.volume_views import service_view
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.api.views import ServiceView
+from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.metrics import SERIES_MAX, Family, Metric, Steps
+from vastskyd.model.state.reported_state import ServiceReport
 
 _SERVICE: Final = ("volume", "volume_id", "kind")
 _VOLUMES_PER_STEP: Final = 1000
@@ -20,24 +20,31 @@ SERVICE_STATE = Metric(
 SERVICE_CLIENTS = Metric(
     "vastsky_service_clients", "The number of connected client addresses or initiators", _SERVICE
 )
+USED = Metric("vastsky_service_used_bytes", "The used space of a share or served mount", _SERVICE)
+FREE = Metric("vastsky_service_free_bytes", "The free space of a share or served mount", _SERVICE)
 
-METRICS = (SERVICE_STATE, SERVICE_CLIENTS)
+METRICS = (SERVICE_STATE, SERVICE_CLIENTS, USED, FREE)
 
-_Labels = tuple[str, ...]
+_Row = tuple[tuple[str, ...], ServiceState, ServiceReport]
 
 
 def service_metrics(look: Callable[[], PlanningContext]) -> Steps:
-    unhealthy, healthy = list[tuple[_Labels, ServiceView]](), list[tuple[_Labels, ServiceView]]()
+    unhealthy, healthy = list[_Row](), list[_Row]()
     context = look()
     for number, listed in enumerate(tuple(context.records.volumes.values())):
         volume = context.records.volumes.get(listed.id) if listed.serving else None
-        if volume is not None and (view := service_view(context, volume)) is not None:
-            is_healthy = view.state in (ServiceState.SERVING, ServiceState.STOPPED)
-            some = healthy if is_healthy else unhealthy
+        if volume is not None and volume.serving is not None:
+            state = service_state(context, volume)
+            report = service_report(context, volume) or ServiceReport()
+            is_healthy = state in (ServiceState.SERVING, ServiceState.STOPPED)
+            some = healthy if is_healthy and not report.is_nearly_full else unhealthy
             if len(some) < SERIES_MAX:
-                some.append(((volume.name, volume.id, view.kind.value), view))
+                some.append(((volume.name, volume.id, volume.serving.kind.value), state, report))
         if (volume is not None or number % _VOLUMES_PER_STEP == 0) and (yield None):
             context = look()
     shown = (*unhealthy, *healthy)[:SERIES_MAX]
-    yield Family(SERVICE_STATE, (((*labels, each.state.value), 1) for labels, each in shown))
-    yield Family(SERVICE_CLIENTS, ((labels, each.clients) for labels, each in shown))
+    yield Family(SERVICE_STATE, (((*labels, state.value), 1) for labels, state, _ in shown))
+    yield Family(SERVICE_CLIENTS, ((labels, each.clients) for labels, _, each in shown))
+    known = [(labels, each) for labels, _, each in shown if each.used_bytes or each.free_bytes]
+    yield Family(USED, ((labels, each.used_bytes) for labels, each in known))
+    yield Family(FREE, ((labels, each.free_bytes) for labels, each in known))

@@ -228,7 +228,8 @@ def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
 
 def _needs_attention(serving: Serving, report: ServiceReport | None) -> bool:
     mount = serving.mount
-    return mount is not None and (mount.create or report is None or bool(report.problem))
+    has_problem = report is None or bool(report.problem) or report.is_nearly_full
+    return mount is not None and (mount.create or has_problem)
 
 
 class SharedStatuses:

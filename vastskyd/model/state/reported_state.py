@@ -271,6 +271,8 @@ class PoolReport(SparseRecord):
 class ServiceReport(SparseRecord):
     """The services of a served volume, as its head sees them."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"used_bytes": 3, "free_bytes": 3}
+
     mounted: bool = False
     ready: bool = False
     """Whether all steps have started with `settings`."""
@@ -292,6 +294,13 @@ class ServiceReport(SparseRecord):
     drained: bool = False
     """As in GatewayReport, whose counters are not reported because they change all the time."""
     drain_problem: str = ""
+    used_bytes: int = 0
+    free_bytes: int = 0
+    """As `space` in ServiceStatus."""
+
+    @property
+    def is_nearly_full(self) -> bool:
+        return self.used_bytes > 9 * self.free_bytes
 
 
 class VolumeStatus(SparseRecord):

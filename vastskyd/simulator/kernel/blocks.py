@@ -199,6 +199,7 @@ class ServedSteps:
     cut: bool = False
     programs: list[str] = field(default_factory=list)
     starts: int = 0
+    used_bytes: int = 0
 
     @property
     def may_answer(self) -> bool:

@@ -37,11 +37,13 @@ class FakeVolumeTarget:
             if served is None or steps is None:
                 return ServiceStatus()
             has_index = served.objects is None or self._gateways.has_index(served.objects)
+            size_bytes = 0 if served.serving.store else served.size_bytes
             return ServiceStatus(
                 mounted=served.serving.mount is not None,
                 ready=steps.running and steps.reachable and has_index,
                 problem="" if steps.running else self._failure(served),
                 disconnected=steps.cut,
+                space=(steps.used_bytes, size_bytes - steps.used_bytes),
                 gateway=self._gateways.report(served.objects, served.size_bytes)
                 if served.objects is not None and steps.may_answer
                 else None,

@@ -1,6 +1,7 @@
-"""Detects that a served file system has failed, without accessing its volume."""
+"""Reads the state of a served file system, without accessing its volume."""
 
 import errno
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,6 +17,15 @@ def problem(volume: ServedVolume, proc: Path, sys: Path) -> str:
             f" detach {volume.name}` and attach the volume"
         )
     return ""
+
+
+def space(volume: ServedVolume, proc: Path) -> tuple[int, int]:
+    """Returns the used and available bytes. ext4, XFS and Btrfs answer statfs(2) from counters in
+    memory, so it returns while I/O is held."""
+    with suppress(OSError):
+        found = os.statvfs(proc / f"1/root{mount_point(volume.name)}")
+        return (found.f_blocks - found.f_bfree) * found.f_frsize, found.f_bavail * found.f_frsize
+    return 0, 0
 
 
 def _ext4_errors(volume: ServedVolume, sys: Path) -> str:

@@ -80,12 +80,14 @@ class ServedVolumes:
             for name, state in states.items()
             if state.failure
         ]
+        has_space = mounted and applied.volume.serving.store is None
         status = ServiceStatus(
             mounted=mounted,
             ready=all(state.running for state in states.values())
             and reachable
             and (mounted or mount is None),
             problem=(directory.problem() or failed[0]) if failed else "",
+            space=file_system.space(applied.volume, self._proc) if has_space else (0, 0),
         )
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status

@@ -50,6 +50,8 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
         smb=share.smb,
         users=tuple(ShareUserView(name=user.name, uid=user.uid) for user in share.users),
         clients=report.clients,
+        used_bytes=report.used_bytes,
+        free_bytes=report.free_bytes,
         nfs_source=(f"[{serving.ip}]:/" if ":" in serving.ip else f"{serving.ip}:/")
         if share.nfs
         else "",

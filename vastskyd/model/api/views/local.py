@@ -93,3 +93,12 @@ class LoadedKey(Record):
     """The key's id."""
     node: NodeId
     """This host's name in the cluster."""
+
+
+class ReportView(Record):
+    """An archive for a bug report."""
+
+    file: str
+    """The archive's path."""
+    missing: tuple[str, ...]
+    """What could not be collected, and why."""

@@ -1,5 +1,8 @@
 """Defines the views of shares. They contain no password hashes."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Record
@@ -35,6 +38,8 @@ class ShareUserList(Record):
 class ShareView(Record):
     """A volume that is served over NFS or SMB."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"used_bytes": 3, "free_bytes": 3}
+
     id: VolumeId
     """The id of the share's volume."""
     name: str
@@ -67,6 +72,10 @@ class ShareView(Record):
     """What NFS clients mount, such as `192.0.2.10:/`; empty if NFS is off."""
     smb_source: str
     """What SMB clients mount, such as `//192.0.2.10/docs`; empty if SMB is off."""
+    used_bytes: int = 0
+    """The used space of the file system, as in df(1)."""
+    free_bytes: int = 0
+    """Its available space. Both are 0 if they are unknown, as while it is not mounted."""
 
 
 class ShareList(Record):

@@ -1,0 +1,138 @@
+"""`status --check` and `events --exec`."""
+
+import json
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from tests.cli.conftest import Run, runner
+from tests.dbus import fake_cluster
+from tests.dbus.fake_cluster import FakeCluster
+from vastskyd.cli import notify
+from vastskyd.cli.client import Client
+from vastskyd.cli.main import main
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.events import Event
+from vastskyd.model.cluster.records import Severity
+
+
+@pytest.fixture
+def problems(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
+    def report(**severities: str) -> None:
+        found = tuple(
+            views.Problem(kind=kind, severity=Severity(each), message=f"{kind}|x")
+            for kind, each in severities.items()
+        )
+        status = replace(fake_cluster.STATUS, worst_problems=found)
+        monkeypatch.setattr(fake_cluster, "STATUS", status)
+
+    report()
+    return report
+
+
+def test_check_exits_like_a_monitoring_plugin(run: Run, problems: Callable[..., None]) -> None:
+    assert run("status", "--check").exit_code == 0
+    states = {"info": "OK", "warning": "WARNING", "error": "CRITICAL"}
+    for code, (severity, state) in enumerate(states.items()):
+        problems(a=severity, b="info")
+        done = run("status", "--check")
+        assert (done.exit_code, done.stdout) == (code, f"VASTSKY {state}: a/x\nb/x\n")
+    done = run("status", "--check", "--json")
+    assert (done.exit_code, len(json.loads(done.stdout)["worst_problems"])) == (2, 2)
+    assert run("status").exit_code == 0
+
+
+def test_check_is_critical_without_vastskyd(bus_address: str) -> None:
+    done = runner().invoke(main, ["status", "--check"])
+    assert done.exit_code == 2
+    assert done.stdout == "VASTSKY CRITICAL: vastskyd is not running on this host\n"
+
+
+PROGRAM = """#!/bin/sh
+cat >"$0.json"
+echo "$VASTSKY_KIND" >>"$0.log"
+case $VASTSKY_KIND in fails) exit 1 ;; hangs) sleep 60 ;; esac
+"""
+
+
+class Hook:
+    def __init__(self, folder: Path, client: Client) -> None:
+        self.program, self.cursor, self._client = folder / "notify", folder / "cursor", client
+        self.program.write_text(PROGRAM)
+        self.program.chmod(0o700)
+        self.restart()
+
+    def restart(self) -> None:
+        wanted = requests.ListEvents(severity=Severity.WARNING)
+        self._notifier = notify.Notifier(self.program, wanted, self.cursor)
+
+    def poll(self, now_s: float = 0.0) -> list[str]:
+        log = self.program.with_suffix(".log")
+        log.write_text("")
+        self._notifier.poll(self._client, now_s)
+        return log.read_text().split()
+
+
+@pytest.fixture
+def hook(bus_address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hook]:
+    monkeypatch.setattr(notify, "ATTEMPT_DELAYS_S", (0.0, 0.0))
+    with Client() as client:
+        yield Hook(tmp_path, client)
+
+
+def event(number: int, kind: str, time_s: float = 100.0) -> Event:
+    return Event(
+        number=number, time_s=time_s, severity=Severity.ERROR, kind=kind, subject="", message="'é"
+    )
+
+
+def test_each_new_event_is_sent_once(cluster: FakeCluster, hook: Hook) -> None:
+    cluster.events = [event(5, "old")]
+    assert hook.poll() == []
+    cluster.events += [event(6, "fails"), event(7, "clock-set-back", 50.0)]
+    assert hook.poll() == ["fails", "fails", "clock-set-back"]
+    assert json.loads(hook.program.with_suffix(".json").read_text())["message"] == "'é"
+    cluster.events += [event(8, "while-stopped")]
+    hook.restart()
+    assert (hook.poll(), hook.poll()) == (["while-stopped"], [])
+    cluster.events = [event(5, "old"), event(6, "after-a-restore", 200.0)]
+    assert (hook.poll(), hook.poll()) == (["after-a-restore"], [])
+
+
+def test_a_hanging_program_is_killed(
+    cluster: FakeCluster,
+    hook: Hook,
+    monkeypatch: pytest.MonkeyPatch,
+    capfd: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setattr(notify, "PROGRAM_LIMIT_S", 0.05)
+    hook.poll()
+    cluster.events = [event(1000, "hangs")]
+    hook.poll()
+    assert "status 124 for hangs\nnot delivered" in capfd.readouterr().err
+
+
+def test_lasting_problems_are_sent_once(
+    cluster: FakeCluster, hook: Hook, problems: Callable[..., None]
+) -> None:
+    hook.poll()
+    cluster.events = [event(1000, "disk")]
+    problems(disk="error", full="warning", brief="error", rebuild="info")
+    assert hook.poll(0) == ["disk"]
+    problems(disk="error", full="warning", rebuild="info")
+    assert [hook.poll(now_s) for now_s in (59, 60, 200)] == [[], ["full"], []]
+    problems()
+    hook.poll(210)
+    problems(full="warning")
+    assert [hook.poll(now_s) for now_s in (220, 280)] == [[], ["full"]]
+
+
+def test_a_stopped_vastskyd_is_reported(hook: Hook) -> None:
+    assert [hook.poll(now_s) for now_s in (0, 60, 120)] == [[], ["cluster-unreachable"], []]
+
+
+def test_another_file_is_not_overwritten_with_the_cursor(run: Run, hook: Hook) -> None:
+    done = run("events", "--exec", str(hook.program), "--cursor-file", str(hook.program))
+    assert (done.exit_code, hook.program.read_text()) == (2, PROGRAM)

@@ -1,0 +1,57 @@
+"""Notifications, a share's usage, and a report from a host whose kernel and units hold secrets."""
+
+import json
+
+import pytest
+
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.shares import ADDRESS, PASSWORD
+from vastskyd.model.nt_hash import nt_hash
+
+pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
+
+HEAD, MOUNT = "head2", "/srv/vastsky/docs"
+PROGRAM = b'#!/bin/sh\necho own-credential; echo "$VASTSKY_KIND" >>/run/notified\n'
+
+
+def test_notification_share_usage_and_report(cluster: Cluster) -> None:
+    head = cluster[HEAD]
+
+    def output(command: str) -> str:
+        return head.run(command, 120, check=False).stdout
+
+    head.put("/etc/vastsky/notify", PROGRAM, 0o700)
+    head.run("rm -f /run/notified; systemctl start vastsky-notify", 120)
+    key = cluster.ctl("cluster key create --replace").stdout.strip()
+    head.run("vastskyctl cluster key load", 120, stdin=key.encode())
+    options = f"--address {ADDRESS}/24 --smb --encrypt --head {HEAD} --no-standby"
+    cluster.ctl(f"share create docs 32M {options}", 240)
+    head.run("vastskyctl share user add docs alice", 120, stdin=PASSWORD.encode())
+    free_bytes = int(output(f"df -B1 --output=avail {MOUNT}").split()[1])
+    head.run(f"fallocate --length {free_bytes - 2**20} {MOUNT}/files/large", 60)
+
+    eventually("the unit has started", lambda: output("cat /var/lib/vastsky-notify/cursor"), 60)
+    cluster.ctl("volume create other 16M", 120)
+    cluster.ctl(f"volume attach other {HEAD} --force --yes", 120)
+
+    def matches_df() -> bool:
+        share = json.loads(output("vastskyctl share show docs --json"))
+        found = output(f"df -B1 --output=used,avail {MOUNT}").split()[2:]
+        return [share["used_bytes"], share["free_bytes"]] == list(map(int, found))
+
+    eventually("the share's usage is that of df", matches_df, 90)
+    check = head.run("runuser -u nobody -- vastskyctl status --check", 60, check=False)
+    assert (check.exit, "over 90% full" in check.stdout) == (1, True), check.stdout
+    eventually("the program ran", lambda: "attach-forced" in output("cat /run/notified"), 60)
+
+    done = head.run("vastskyctl report /run/report.tar.gz --json", 240)
+    assert json.loads(done.stdout)["missing"] == []
+    text = output("tar -xzOf /run/report.tar.gz")
+    for expected in ("crypt aes-xts-plain64", "active raid1", "vastskyd[", "vastsky-smb@"):
+        assert expected in text
+    volume_key = output("dmsetup table --showkeys --target crypt").split()[5]
+    host_key = output("sed -n 3p /var/lib/vastsky/tls/server-key.pem").strip()
+    for secret in (volume_key, host_key, key[-64:], PASSWORD, nt_hash(PASSWORD), "own-credential"):
+        assert secret.lower() not in text.lower()
+    head.run("systemctl stop vastsky-notify && rm -r /etc/vastsky/notify /var/lib/vastsky-notify")
+    cluster.ctl("share delete docs --yes", 240)

@@ -1,0 +1,98 @@
+"""Runs the administrator's program for new events and lasting problems (`events --exec`)."""
+
+import os
+import subprocess
+import time
+from pathlib import Path
+
+import msgspec
+
+from vastskyd.cli.client import Client
+from vastskyd.cli.new_file import new_file
+from vastskyd.cli.output.text import cell, say
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.events import Event
+from vastskyd.model.cluster.records import Severity
+from vastskyd.model.errors import InvalidError, VastskyError
+
+POLL_S = 10.0
+LASTING_S = 60.0
+PROGRAM_LIMIT_S = 60.0
+ATTEMPT_DELAYS_S = (0.0, 10.0, 60.0, 300.0)
+
+_Cursor = tuple[int, float]
+"""An event's number and time. Numbers are reused after the database was restored or rebuilt."""
+
+
+class Notifier:
+    def __init__(self, program: Path, wanted: requests.ListEvents, file: Path | None) -> None:
+        self._program, self._wanted, self._file = program.absolute(), wanted, file
+        self._cursor: _Cursor | None = None
+        # Both are keyed by kind and subject.
+        self._since_s: dict[tuple[str, str], float] = {}
+        self._reported: set[tuple[str, str]] = set()
+        try:
+            if file is not None and file.exists() and (content := file.read_bytes()):
+                self._cursor = msgspec.json.decode(content, type=_Cursor)
+        except (OSError, msgspec.DecodeError) as error:
+            message = f"cannot read the cursor in {file}: {error}"
+            raise InvalidError(message, hint="name a file that does not exist yet") from None
+
+    def run(self) -> None:
+        with Client(may_start=False) as client:
+            while True:
+                self.poll(client, time.monotonic())
+                time.sleep(POLL_S)
+
+    def poll(self, client: Client, now_s: float) -> None:
+        try:
+            self._send_events(client)
+            found = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus).worst_problems
+        except VastskyError as error:
+            kind, message = "cluster-unreachable", f"{os.uname().nodename}: {error.message}"
+            found = (views.Problem(kind=kind, severity=Severity.ERROR, message=message),)
+        levels = list(Severity)[list(Severity).index(self._wanted.severity) :]
+        problems = {(each.kind, each.subject): each for each in found if each.severity in levels}
+        self._since_s = {key: self._since_s.get(key, now_s) for key in problems}
+        self._reported.intersection_update(problems)
+        for key, problem in problems.items():
+            if key not in self._reported and now_s - self._since_s[key] >= LASTING_S:
+                members = msgspec.structs.asdict(problem) | {"number": 0, "time_s": time.time()}
+                self._send(msgspec.convert(members, Event))
+
+    def _send_events(self, client: Client) -> None:
+        last = client.ask(msgspec.structs.replace(self._wanted, limit=1), views.EventList).events
+        newest = (last[0].number, last[0].time_s) if last else (0, 0.0)
+        if self._cursor is None:
+            self._advance(newest)
+        elif self._cursor != newest:
+            number, time_s = self._cursor
+            events = client.ask(self._wanted, views.EventList).events
+            is_same_log = any((each.number, each.time_s) == self._cursor for each in events)
+            for event in events:
+                if event.number > number or (not is_same_log and event.time_s > time_s):
+                    self._send(event)
+                    self._advance((event.number, event.time_s))
+
+    def _advance(self, cursor: _Cursor) -> None:
+        self._cursor = cursor
+        try:
+            with new_file(str(self._file or os.devnull)) as output:
+                output.write(msgspec.json.encode(cursor))
+        except OSError as error:  # a full system disk must not stop notifications
+            say(f"cannot write {self._file}: {error.strerror}", err=True)
+
+    def _send(self, event: Event) -> None:
+        self._reported.add((event.kind, event.subject))
+        members = msgspec.structs.asdict(event).items()
+        variables = os.environ | {f"VASTSKY_{key.upper()}": cell(str(v)) for key, v in members}
+        # timeout(1) also kills the program's children.
+        argv = ("timeout", "--verbose", "--kill-after=5", str(PROGRAM_LIMIT_S), self._program)
+        line = msgspec.json.encode(event) + b"\n"
+        for delay_s in ATTEMPT_DELAYS_S:
+            time.sleep(delay_s)
+            status = subprocess.run(argv, input=line, env=variables, check=False).returncode
+            if status == 0:
+                return
+            say(f"{self._program} failed with status {status} for {event.kind}", err=True)
+        say(f"not delivered: {event.message}", err=True)
