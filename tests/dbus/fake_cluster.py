@@ -242,6 +242,8 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.CreateBackup: JobKind.BACKUP,
     requests.VerifyBackups: JobKind.VERIFY,
     requests.RestoreBackup: JobKind.RESTORE,
+    requests.UpdateStandby: JobKind.RESTORE,
+    requests.PromoteVolume: JobKind.PROMOTE,
     requests.DeleteBackup: JobKind.PRUNE,
     requests.CreateShare: JobKind.SHARE,
     requests.ShareVolume: JobKind.SHARE,

@@ -79,13 +79,13 @@ async def test_introspection_lists_properties_and_methods(
     assert [line.split()[0] for line in said.splitlines() if "method" in line] == [
         ".AddShareUser", ".Attach", ".AttachSnapshot", ".Backup", ".Clone", ".Delete",
         ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".Failover",
-        ".GetStatistics", ".Grow", ".ListChanges", ".Move",
+        ".GetStatistics", ".Grow", ".ListChanges", ".Move", ".Promote",
         ".RemoveShareUser", ".Rename", ".Rollback",
         ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetClass",
         ".SetCopies", ".SetForGuest", ".SetLabels",
         ".SetLayout", ".SetLocalCopy", ".SetShare", ".SetSharePassword", ".SetShared",
         ".SetSnapshotSchedule", ".SetStandby",
-        ".SetTransport", ".Share", ".Snapshot", ".StopServing", ".Unshare",
+        ".SetTransport", ".Share", ".Snapshot", ".StopServing", ".Unshare", ".UpdateStandby",
     ]  # fmt: skip
 
 

@@ -117,6 +117,8 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "VerifyBackups", "sa{sv}", ["a", {"repair": TRUE}], "destroy-data", {"name": "a"}),
     (ROOT, "RestoreBackup", "ssa{sv}", ["data", "new", {}], "create-volume", {"name": "new"}),
     (ROOT, "DeleteBackup", "sa{sv}", ["data@a", {}], "destroy-data", {"name": "data@a"}),
+    (VOLUME, "UpdateStandby", "a{sv}", [{}], "back-up", DATA),
+    (VOLUME, "Promote", "a{sv}", [{}], "create-volume", DATA),
     (VOLUME, "Backup", "a{sv}", [{}], "back-up", DATA),
     (VOLUME, "SetBackupSchedule", "da{sv}", [3600.0, {}], "back-up", DATA),
     (NODE, "Remove", "a{sv}", [{}], "manage-nodes", STORE),

@@ -328,6 +328,21 @@ def test_backups_that_cannot_be_pruned() -> None:
 
 
 @pytest.mark.long
+def test_outdated_standby() -> None:
+    async def body(cluster: SimCluster, recording: Recording) -> None:
+        await backups.prepare(cluster, "h2")
+        await cluster.do(backups.BACK_UP)
+        await cluster.do(requests.RestoreBackup(backup="v", name="s", every_s=300.0))
+        await recording.run(2)
+        await skip(cluster, 4200.0)
+        await recording.run(3)
+        assert [each.kind for each in (await cluster.status()).worst_problems] == ["standby-late"]
+        recording.check({1.5: set(), 4.5: {"VastskyStandbyLate"}})
+
+    record(body)
+
+
+@pytest.mark.long
 def test_late_backup() -> None:
     async def body(cluster: SimCluster, recording: Recording) -> None:
         target = await backups.prepare(cluster, "h2")

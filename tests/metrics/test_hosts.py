@@ -44,6 +44,7 @@ def test_each_host_serves_what_it_knows() -> None:
         await cluster.do(requests.CreateSnapshot(volume="v", name="monday"))
         await add_target(cluster)
         await cluster.do(BACK_UP)
+        await cluster.do(requests.RestoreBackup(backup="v", name="s", every_s=300.0))
         await cluster.ask(requests.ServeVolume(volume="v", initiators=(INITIATOR,)))
         await note_certificates(cluster)
         cluster.world.hosts["s1"].pull("s1-0")
@@ -60,6 +61,7 @@ def test_each_host_serves_what_it_knows() -> None:
         assert of(found["h1"], "vastsky_volume_size_bytes", **ids) == [volume.size_bytes]
         assert of(found["h1"], "vastsky_volume_attached", node="h2", **ids) == [1]
         success = of(found["h1"], "vastsky_backup_last_success_timestamp_seconds", target="nas")
+        assert 0 < of(found["h1"], "vastsky_standby_age_seconds", volume="s")[0] < 100
         assert success == [(await status_of(cluster)).last_success_s]
         assert of(found["h1"], "vastsky_service_clients", kind="iscsi", **ids) == [0]
         assert of(found["h1"], "vastsky_disks", state="missing") == [1]

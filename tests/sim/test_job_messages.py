@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from tests.sim import stores
-from tests.sim.backups import BACK_UP, PASSWORD, URL
+from tests.sim.backups import BACK_UP, PASSWORD, URL, start_copying, write
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.hosts import maintain
 from tests.sim.fixtures.managers import set_managers
@@ -93,6 +93,19 @@ def on_target(request: Record) -> Start:
     return start
 
 
+async def promote(cluster: SimCluster) -> tuple[Job, str]:
+    await cluster.create(size_bytes=16 * MIB)
+    await cluster.attach(head="h1")
+    standby = requests.RestoreBackup(backup="v", name="w", every_s=300.0)
+    for request in (ADD_TARGET, BACK_UP, standby):
+        await cluster.do(request)
+    await write(cluster, 0, 1, 2)
+    await cluster.do(BACK_UP)
+    await start_copying(cluster, requests.UpdateStandby(volume="w"))
+    cluster.world.freeze("h2")
+    return await cluster.start_job(requests.PromoteVolume(volume="w")), "h2"
+
+
 def on_store(request: Record) -> Start:
     async def start(cluster: SimCluster) -> tuple[Job, str]:
         await cluster.do(stores.new_store(head="h2", standby=()))
@@ -133,6 +146,7 @@ STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.TARGET, starting(ADD_TARGET, "h2")),
     (JobKind.BACKUP, on_target(BACK_UP)),
     (JobKind.RESTORE, on_target(requests.RestoreBackup(backup="v", name="w", head="h2"))),
+    (JobKind.PROMOTE, promote),
     (JobKind.VERIFY, on_target(requests.VerifyBackups(volume="v"))),
     (JobKind.PRUNE, on_target(requests.DeleteBackup(backup="v@a"))),
     (JobKind.MAINTAIN, starting(maintain("s1", empty=True), "s1")),

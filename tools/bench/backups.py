@@ -13,19 +13,25 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
+from threading import Event
 from typing import NamedTuple
 
+from vastskyd.backups.job import BackupJob
 from vastskyd.backups.target import Target
 from vastskyd.backups.values import Source, VolumeInfo
 from vastskyd.model.backup_access import BackupAccess
+from vastskyd.model.cluster.backups import BackedUpVolume, Operation, Work
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.backup_state import RunInput
 from vastskyd.model.units import GIB, MIB, format_size, parse_size
 
 PASSWORD = "benchmark"
 VOLUME_ID = "b" * 24
 FIRST, CHANGED, RESTORE = "first backup", "1 % changed", "restore"
+STANDBY, UPDATE = "new standby", "standby update"
 OPEN = "opening the repository"
 RESTIC = f"RESTIC_PASSWORD={PASSWORD} restic --cache-dir cache"
 SCRIPTS = {
@@ -92,6 +98,26 @@ def open_target(directory: Path) -> Target:
     )
 
 
+def standby_step(step: str) -> None:
+    """Performs both runs of a restore job, as another cluster would, on a file as its device."""
+    access = BackupAccess(url=str(Path.cwd() / "target"), password=PASSWORD)
+    target, out = Target(access, Path("standby-cache")), Path("out")
+    volume = BackedUpVolume(id=VolumeId("standby"), name="standby", size_bytes=0)
+    selector, applied = VOLUME_ID, (out / "applied").read_text() if step == UPDATE else ""
+    with (out / volume.id).open("ab") as file:
+        file.truncate(Path("image").stat().st_size)
+    for operation in (Operation.FIND, Operation.RESTORE):
+        work = Work(
+            operation=operation, target="bench", access=access, selector=selector, volume=volume,
+            update=step == UPDATE, applied=applied,
+        )  # fmt: skip
+        status = BackupJob(out, RunInput(work=work), target, Event(), out).run()
+        if status.error_code:
+            raise SystemExit(status.message)
+        selector = f"{VOLUME_ID}@{status.backups[0].label}"
+    (out / "applied").write_text(status.backups[0].id)
+
+
 def engine_step(step: str) -> None:
     """Runs in a process of its own, in the directory of the image."""
     target, size_bytes = open_target(Path.cwd()), Path("image").stat().st_size
@@ -122,18 +148,19 @@ def prepare(image: Path, directory: Path, *, plain: bool) -> None:
 def run_step(step: str, directory: Path, *, plain: bool) -> Sample:
     ours = [sys.executable, "-m", "tools.bench.backups", "--step", step]
     sample = measure(["sh", "-c", SCRIPTS[step]] if plain else ours, directory)
-    if step == RESTORE:
+    if step in (RESTORE, UPDATE):
         filecmp.clear_cache()
-        if not filecmp.cmp(directory / "image", directory / "out/image", shallow=False):
+        restored = directory / ("out/image" if step == RESTORE else "out/standby")
+        if not filecmp.cmp(directory / "image", restored, shallow=False):
             raise SystemExit("the restored image differs")
-        (directory / "out/image").unlink()
+        restored.unlink()
     return sample
 
 
-def run_steps(image: Path, *, plain: bool) -> Iterator[tuple[str, Sample]]:
+def run_steps(image: Path, steps: Iterable[str], *, plain: bool) -> Iterator[tuple[str, Sample]]:
     with tempfile.TemporaryDirectory(dir=image.parent) as name:
         prepare(image, Path(name), plain=plain)
-        for step in SCRIPTS:
+        for step in steps:
             if step == CHANGED:
                 write_random(image, *changed_range(image.stat().st_size))
             yield step, run_step(step, Path(name), plain=plain)
@@ -159,6 +186,16 @@ def compare_restores(directory: Path, size_bytes: int, rounds: int) -> None:
     report(samples, size_bytes, rounds)
 
 
+def compare_updates(directory: Path, size_bytes: int, rounds: int) -> None:
+    (image := directory / "image").touch()
+    write_random(image, 0, size_bytes)
+    samples: Samples = defaultdict(lambda: {"engine": []})
+    for _ in range(rounds):
+        for step, sample in run_steps(image, (FIRST, STANDBY, CHANGED, UPDATE), plain=False):
+            samples[step]["engine"].append(sample)
+    report(samples, size_bytes, rounds)
+
+
 def compare(directory: Path, size_bytes: int, rounds: int) -> None:
     sizes = {"engine": size_bytes, "restic": size_bytes, "engine, 1/10 size": size_bytes // 10}
     for size in set(sizes.values()):
@@ -168,7 +205,9 @@ def compare(directory: Path, size_bytes: int, rounds: int) -> None:
     for number in range(rounds):
         for name in list(sizes)[:: -1 if number % 2 else 1]:
             print(f"round {number + 1}: {name}", flush=True)
-            for step, sample in run_steps(directory / str(sizes[name]), plain=name == "restic"):
+            for step, sample in run_steps(
+                directory / str(sizes[name]), SCRIPTS, plain=name == "restic"
+            ):
                 samples[step][name].append(sample)
     report(samples, size_bytes, rounds)
 
@@ -189,10 +228,11 @@ def report(samples: Samples, size_bytes: int, rounds: int) -> None:
         "first backup, speed relative to restic (>= 0.8)": ((FIRST, "restic"), (FIRST, "engine")),
         "restore, speed relative to restic (>= 0.8)": ((RESTORE, "restic"), (RESTORE, "engine")),
         "1 % changed, time relative to first (<= 0.1)": ((CHANGED, "engine"), (FIRST, "engine")),
+        "standby update, time relative to new (<= 0.15)": ((UPDATE, "engine"), (STANDBY, "engine")),
     }
     rows = {}
     for title, sides in ratios.items():
-        if any(step not in samples for step, _ in sides):
+        if any(name not in samples.get(step, ()) for step, name in sides):
             continue
         pairs = list(zip(*(samples[step][name] for step, name in sides), strict=True))
         rows[title] = {
@@ -209,10 +249,11 @@ def main() -> None:
     add("--size", type=parse_size, default=2 * GIB, help="the targets are defined for 10G")
     add("--directory", type=Path, default=Path("build"), help="needs 3.2 times the size")
     add("--restores", action="store_true", help="repeat only the restores; needs 4 times the size")
-    add("--step", choices=(FIRST, CHANGED, RESTORE), help=argparse.SUPPRESS)
+    add("--standby", action="store_true", help="measure a standby volume's update instead")
+    add("--step", choices=(*SCRIPTS, STANDBY, UPDATE), help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.step:
-        engine_step(options.step)
+        (engine_step if options.step in SCRIPTS else standby_step)(options.step)
         return
     if options.rounds < 1 or options.size < MIB or os.geteuid():
         parser.error("needs root, at least one round and a size of at least 1M")
@@ -224,6 +265,7 @@ def main() -> None:
         os.environ.update(backup_programs.environment(programs))
         os.environ["PYTHONPATH"] += os.pathsep + str(Path(__file__).resolve().parents[2])
         run = compare_restores if options.restores else compare
+        run = compare_updates if options.standby else run
         run(Path(name), options.size, options.rounds)
 
 

@@ -8,6 +8,20 @@ _TASKS = "vastskyd/manager/features/backups/tasks.py"
 
 MUTANTS = (
     mutant(
+        "standby-written-in-place",
+        "a promoted volume has a part of an interrupted update",
+        "vastskyd/manager/features/backups/standbys.py",
+        ("*volume.pool.backups)[-1]", "*volume.pool.backups)[0]"),
+        "tests/sim/test_standby_volumes.py::test_an_interrupted_update_never_shows[none]",
+    ),
+    mutant(
+        "standby-misses-older-version",
+        "an update keeps a piece that has returned to an older version",
+        "vastskyd/backups/target.py",
+        ("if before != after}", "if before < after}"),
+        "tests/backups/test_update.py::test_a_piece_returns_to_an_older_version",
+    ),
+    mutant(
         "backup-ignores-repair",
         "later backups inherit data that a scrub has repaired",
         "vastskyd/manager/rules/legs/scrub.py",

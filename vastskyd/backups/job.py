@@ -104,7 +104,7 @@ class BackupJob:
             Operation.LIST: self._list,
             Operation.BACK_UP: self._back_up,
             Operation.FIND: self._find,
-            Operation.RESTORE: self._restore,
+            Operation.RESTORE: self._update if self._work.update else self._restore,
             Operation.VERIFY: self._verify,
             Operation.REPAIR: self._repair,
             Operation.DELETE: self._delete,
@@ -210,7 +210,15 @@ class BackupJob:
 
     def _find(self) -> None:
         backup = self._target.find(self._work.selector)
-        self._set(backups=(_found(backup),), volume=_described(self._target.describe(backup)))
+        volume = None if self._work.update else _described(self._target.describe(backup))
+        self._set(backups=(_found(backup),), volume=volume)
+
+    def _update(self) -> None:
+        work, volume = self._work, _volume(self._work)
+        self._report(message=f"copying from {work.target}")
+        with open_exclusive(self._device(volume.id), volume.name) as fd:
+            backup = self._target.update(work.selector, work.applied, fd, self._progress)
+        self._set(backups=(_found(backup),), message="")
 
     def _restore(self) -> None:
         """Writes only the backup's pieces. The new volume reads as zeros, and an earlier attempt

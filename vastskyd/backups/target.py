@@ -1,11 +1,13 @@
 """Provides the operations on a backup target."""
 
 import io
+import os
 import re
 import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import zip_longest
 from pathlib import Path
 from threading import Event
 from typing import Final
@@ -35,6 +37,7 @@ from vastskyd.backups.pieces import (
 from vastskyd.backups.process import Limits
 from vastskyd.backups.restic import Repository, read_lines
 from vastskyd.backups.retention import expired
+from vastskyd.backups.update import Patcher, fetch_pieces
 from vastskyd.backups.values import (
     Backup,
     Name,
@@ -69,6 +72,7 @@ _IDS_PER_COMMAND: Final = 500
 _NAMESAKES_MAX: Final = 32
 _FILES_NAMED_MAX: Final = 3
 _INCOMPLETE_STATUS: Final = 3
+_PATCH_SHARE_MAX: Final = 0.75
 
 
 class _Message(Record):
@@ -321,6 +325,45 @@ class Target:
             # restore can fail, but restic verifies all data that it returns.
             dump(["--no-lock"])
 
+    def update(self, name: str, applied_id: str, fd: int, progress: Progress) -> Backup:
+        """Makes a thin device or file that holds the backup `applied_id` equal to VOLUME_ID@LABEL.
+        Versions are comparable only while both are listed, because numbers are reused."""
+        volume_id, _, label = name.partition("@")
+        listed = self.backups(volume_id)
+        backup = next((each for each in listed if each.label == label), None) or self.find(name)
+        if (size_bytes := os.lseek(fd, 0, os.SEEK_END)) < backup.size_bytes:
+            raise ConflictError(f"the volume is smaller than backup {backup.name}")
+        applied = next((each for each in listed if each.id == applied_id), None)
+        patcher = Patcher(fd, self._limits)
+        if not (applied and self._patch(applied, backup, patcher, progress)):
+            self.restore(backup, patcher.append, progress)
+            patcher.clear(patcher.position, size_bytes)
+        os.fsync(fd)
+        return backup
+
+    def _patch(self, applied: Backup, backup: Backup, patcher: Patcher, progress: Progress) -> bool:
+        """Writes the changed pieces, unless reading all of them is necessary or faster."""
+        try:
+            old, new = self._manifest(applied), self._manifest(backup)
+        except (DamagedError, NotFoundError):
+            return False
+        pairs = enumerate(zip_longest(old.versions(), new.versions(), fillvalue=0))
+        changed = {index: after for index, (before, after) in pairs if before != after}
+        wanted = [index for index, version in changed.items() if version]
+        done_bytes, total_bytes = 0, sum(map(new.length_bytes, wanted))
+        is_comparable = (
+            old.piece_bytes == new.piece_bytes and applied.size_bytes <= backup.size_bytes
+        )
+        if not is_comparable or total_bytes > backup.data_bytes * _PATCH_SHARE_MAX:
+            return False
+        for index in sorted(changed.keys() - wanted):
+            patcher.clear(begin := index * new.piece_bytes, begin + new.length_bytes(index))
+        repository = self._repository(backup.volume_id)
+        for offset, content in fetch_pieces(repository, backup.id, new, wanted):
+            patcher.put(offset, content)
+            progress(done_bytes := done_bytes + len(content), total_bytes)
+        return True
+
     def extract(self, backup: Backup, path: Path, progress: Progress | None = None) -> None:
         """Restores into a new sparse file, which gets its name only when it is complete."""
         with new_image(path, backup.size_bytes) as write:
@@ -386,6 +429,8 @@ class Target:
         )
 
     def _manifest(self, backup: Backup) -> Manifest:
+        if self._cache_dir and (cached := cached_manifest(self._cache_dir, backup)):
+            return cached
         encoded = self._repository(backup.volume_id).run(
             "dump",
             "--no-lock",
@@ -394,15 +439,17 @@ class Target:
             f"/{MANIFEST_NAME}",
             limit_bytes=MANIFEST_MAX_BYTES,
         )
-        return manifest_of(backup, encoded)
+        manifest = manifest_of(backup, encoded)
+        if self._cache_dir:
+            cache_manifest(self._cache_dir, backup, encoded)
+        return manifest
 
     def _parent(self, source: Source, listing: Listing) -> tuple[str, Manifest | None]:
         """Returns restic's option for the backup of the source's base, and its manifest."""
         bases = [each for each in listing.complete if each.content == source.base_content]
         if bases:
             with suppress(DamagedError, NotFoundError):
-                cached = cached_manifest(self._cache_dir, bases[-1]) if self._cache_dir else None
-                return f"--parent={bases[-1].id}", cached or self._manifest(bases[-1])
+                return f"--parent={bases[-1].id}", self._manifest(bases[-1])
         return "--force", None
 
     def _store(self, source: Source, listing: Listing, view: View, progress: Progress) -> Backup:

@@ -58,6 +58,14 @@ MANAGER_METHODS = (
 
 VOLUME_METHODS = (
     Method(
+        "UpdateStandby", requests.UpdateStandby, "Updates the standby volume to the latest backup.",
+        Action.BACK_UP, target=("volume",), raises=(BusyError, ConflictError, NotFoundError),
+    ),
+    Method(
+        "Promote", requests.PromoteVolume, "Turns the standby volume into an ordinary volume.",
+        Action.CREATE_VOLUME, target=("volume",), raises=(ConflictError, NotFoundError),
+    ),
+    Method(
         "Backup", requests.CreateBackup,
         "Backs up the volume, which may be in use or detached.",
         Action.BACK_UP, target=("volume",),

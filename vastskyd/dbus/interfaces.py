@@ -545,6 +545,7 @@ VOLUME = Interface(
         Property("SnapshotKeep", "snapshot_keep"),
         Property("ServedAddress", "served_address"),
         Property("Backups", "backups"),
+        Property("Origin", "origin"),
         Property("DataLegs", "data_legs"),
         Property("ParityLegs", "parity_legs"),
         Property("AutoLegs", "auto_legs"),

@@ -278,9 +278,17 @@ class FakeRun:
         return StoredBackup(found, volume, work.device, grains, read)
 
     async def _restore(self, target: FakeTarget, backup: StoredBackup) -> None:
+        own = [each for each in target.backups if each.volume.id == backup.volume.id]
+        old = next((each.grains for each in own if each.found.id == self.work.applied), {})
         self._set(total_bytes=backup.found.data_bytes, message=f"copying from {self.work.target}")
         with self._device() as block:
-            for grain, value in sorted(backup.grains.items()):
+            stale, grain = dict.fromkeys(old, 0), 0
+            end = align_up(backup.volume.size_bytes) // GRAIN_BYTES
+            while self.work.update and not old and grain < end:
+                if not (count := await self._io(block, Bio(Op.HOLE, grain, end - grain))):
+                    stale[grain] = 0
+                grain += count or 1
+            for grain, value in sorted((stale | backup.grains).items() - old.items()):
                 await asyncio.sleep(target.grain_s)
                 if backup.volume.id in self._open().damaged:
                     raise DamagedError(f"a pack file of backup {backup.found.name} is damaged")

@@ -43,6 +43,20 @@ def open_exclusive(device: str, name: str) -> Iterator[int]:
         os.close(fd)
 
 
+def try_discard(fd: int, begin: int, end: int) -> bool:
+    if begin < end:
+        with suppress(OSError):
+            fcntl.ioctl(fd, _BLKDISCARD, _RANGE.pack(begin, end - begin))
+            return True
+    return False
+
+
+def write_all(fd: int, offset: int, content: bytes) -> None:
+    done = 0
+    while done < len(content):
+        done += os.pwrite(fd, content[done:], offset + done)
+
+
 class VolumeWriter:
     """Applies a stream's parts to a device.
 
@@ -106,11 +120,7 @@ class VolumeWriter:
         self._clear(begin, end)
 
     def _try_discard(self, begin: int, end: int) -> bool:
-        if self._discard and begin < end:
-            with suppress(OSError):
-                fcntl.ioctl(self._fd, _BLKDISCARD, _RANGE.pack(begin, end - begin))
-                return True
-        return False
+        return self._discard and try_discard(self._fd, begin, end)
 
     def _clear(self, begin: int, end: int) -> None:
         """Zeroes the range, except for the first MiB. Discards affect only whole blocks, so the
@@ -125,6 +135,4 @@ class VolumeWriter:
             self._show(offset)
 
     def _put(self, offset: int, content: bytes) -> None:
-        done = 0
-        while done < len(content):
-            done += os.pwrite(self._fd, content[done:], offset + done)
+        write_all(self._fd, offset, content)

@@ -251,6 +251,15 @@ groups:
           summary: The backup of volume {{ $labels.volume }} to {{ $labels.target }} is overdue
           description: It is queued or still running. See `vastskyctl job list --running`.
 
+      - alert: VastskyStandbyLate
+        expr: vastsky_standby_late == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The data of standby volume {{ $labels.volume }} is outdated
+          description: Its updates or its original's backups have stopped. See `vastskyctl backup status` at both sites.
+
       - alert: VastskyBackupDamaged
         expr: vastsky_backup_damaged == 1
         for: 1m

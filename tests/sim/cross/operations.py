@@ -232,11 +232,39 @@ class Restore(BackUp):
         return await self.cluster.start_job(request)
 
     async def completed(self, job: Job | None) -> None:
-        for place, value in contents_of(self._target.backups[0]).items():
+        for place, value in contents_of(self._target.backups[-1]).items():
             self.scenario.checker.grain("restored", place).acked = value
         await self.cluster.attach("restored", await self.scenario.device_host())
         await self.scenario.read_back("restored")
         self.expected.clones.append("restored")
+
+
+class Promote(Restore):
+    needs_hosts = needs_space = False
+
+    async def prepare(self) -> None:
+        await super().prepare()
+        source = self.scenario.name
+        await self.cluster.do(
+            requests.RestoreBackup(backup=source, name="restored", target=self._name, every_s=1e6)
+        )
+
+    async def start(self) -> Job:
+        return await self.cluster.start_job(requests.PromoteVolume(volume="restored"))
+
+
+class UpdateStandby(Promote):
+    needs_hosts = needs_space = True
+
+    async def prepare(self) -> None:
+        await super().prepare()
+        await self.cluster.job(await BackUp.start(self))
+
+    async def start(self) -> Job:
+        return await self.cluster.start_job(requests.UpdateStandby(volume="restored"))
+
+    async def completed(self, job: Job | None) -> None:
+        await super().completed(await self.cluster.job(await super().start()))
 
 
 class Rename(Operation):
@@ -594,6 +622,8 @@ OPERATIONS: dict[str, type[Operation]] = {
     "label": Label,
     "backup": BackUp,
     "restore": Restore,
+    "promote": Promote,
+    "update-standby": UpdateStandby,
     "rename": Rename,
     "move": Move,
     "serve": Serve,

@@ -84,7 +84,11 @@ def print_statuses(found: views.BackupOverview) -> None:
     rows, problems = list[tuple[str, ...]](), list[str]()
     for volume in found.volumes:
         rows += [(volume.name, *_status_cells(each)) for each in volume.backups]
-        if not volume.backups and all(each.volume_id != volume.id for each in found.retained):
+        if (origin := volume.origin) and origin.backup:
+            made, every = format_time(origin.made_s), _updates(origin)
+            rows.append((volume.name, origin.target, "standby", made, "", every))
+            problems += [f"{volume.name} from {origin.target}: {origin.error}"] * bool(origin.error)
+        elif not volume.backups and all(each.volume_id != volume.id for each in found.retained):
             rows.append((volume.name, "", "none", "", "", ""))
         for each in volume.backups:
             problems += [f"{volume.name} to {each.target}: {text}" for text in _problems(each)]
@@ -137,8 +141,16 @@ def describe_schedule(status: views.BackupStatus) -> str:
     return f"every {format_interval(status.every_s)}{at}, keeping {', '.join(kept) or 'all'}"
 
 
+def _updates(origin: views.OriginView) -> str:
+    every = f"updated every {format_interval(origin.every_s)}" if origin.every_s else "paused"
+    return f"{paint('late')}; {every}" if origin.late else every
+
+
 def backup_properties(volume: views.VolumeView) -> list[tuple[str, str]]:
     """Returns the lines of `volume show` about backups."""
+    if (origin := volume.origin) and origin.backup:
+        text = f"{origin.backup} on {origin.target}; {_updates(origin)}"
+        return [("Standby of", text), ("Update error", origin.error)]
     return [(f"Backup to {each.target}", _summary(each)) for each in volume.backups]
 
 

@@ -37,7 +37,6 @@ from vastskyd.model.cluster.records import (
     Leg,
     Segment,
     Volume,
-    VolumeState,
 )
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.cluster.volume_settings import SHOWN, values_of
@@ -80,7 +79,11 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
     part = request.match.casefold()
     unwell = _unwell(context) if request.unwell else None
     scheduled = context.records.indexes.scheduled
-    backed_up = {v for v in scheduled if volumes[v].backups} if request.with_backups else None
+    backed_up = (
+        {v for v in scheduled if volumes[v].backups or volumes[v].origin}
+        if request.with_backups
+        else None
+    )
     by_attachment = request.attached or request.detached or request.head
     attached = _attached(context, request.head) if by_attachment else set[VolumeId]()
 
@@ -225,17 +228,16 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
     pool = pool_report(context, volume)
     attachment = None if volume.restoring else volume.user_attachment()
     nowhere = attachment is None or attachment.state is AttachmentState.UNFENCED
-    restoring = "it is being restored from a backup" if volume.restoring else ""
     parity_legs = LAYOUTS[volume.layout].parity_legs
     view = VolumeView(
         **values_of(volume, SHOWN),
         size_bytes=volume.usable_bytes,
-        state=VolumeState.CREATING if volume.restoring else volume.state,
+        state=volume.state,
         health=health.value,
         head="" if attachment is None else attachment.head,
         attachment=None if attachment is None else attachment.state,
         device="" if nowhere else volume_device(volume.name),
-        message="; ".join(filter(None, (why, change_note(context, volume), restoring))),
+        message="; ".join(filter(None, (why, change_note(context, volume)))),
         segments=() if brief else _segment_views(context, volume.segments, statuses),
         sector_bytes=sector_bytes(context, volume),
         cache_note=cache_note(context, volume, statuses),

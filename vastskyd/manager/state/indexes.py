@@ -85,7 +85,7 @@ class Indexes:
             made._count(volume, 1)
             for head in volume.standby:
                 standby_for[head].add(volume.id)
-            if volume.schedule is not None or volume.backups:
+            if volume.is_scheduled:
                 scheduled.add(volume.id)
             if volume.auto_legs:
                 auto_legs.add(volume.id)
@@ -197,7 +197,7 @@ class Indexes:
     def _follow_schedule(self, old: Record | None, new: Record | None) -> None:
         for volume in (old, new):
             if isinstance(volume, Volume):
-                has_one = volume is new and (volume.schedule is not None or bool(volume.backups))
+                has_one = volume is new and volume.is_scheduled
                 if has_one != (volume.id in self.scheduled):
                     self.scheduled ^= {volume.id}
 

@@ -34,11 +34,13 @@ def target_name(text: str) -> str:
 
 
 def backup_selector(text: str, *, label: bool | None = None) -> str:
-    """Validates VOLUME or VOLUME@TIME. `label` requires or forbids the part after the @.
+    """Validates VOLUME or VOLUME@TIME. `label` requires or forbids the part after the @. The time
+    `latest` is the same as none.
 
     >>> backup_selector("data@20261225-020000", label=True)
     'data@20261225-020000'
     """
+    text = text.removesuffix("@latest") if label is None else text
     parts = text.split("@", 1)
     if not all(map(_NAME.fullmatch, parts)) or label not in (None, len(parts) == 2):
         what = "the name or id of a volume" if label is False else "the name of a backup"
@@ -161,6 +163,27 @@ class BackupSource(SparseRecord):
     head: NodeId
 
 
+class Origin(SparseRecord):
+    """The backups from which a standby volume or an incomplete restore is written."""
+
+    target: str
+    """The target's name."""
+    volume_id: str
+    """The id of the original volume."""
+    every_s: Duration = 0.0
+    """The interval between updates; 0 if there are none."""
+    backup: str = ""
+    """The backup that the volume equals; empty until the first restore has completed."""
+    backup_id: str = ""
+    """Its id; empty if the next update must read all data."""
+    made_s: PointInTime = 0.0
+    update_bytes: int = 0
+    """The volume's size after the running update."""
+    checked_s: PointInTime = 0.0
+    """When the last update ended, with `error` if it failed. Disks store neither."""
+    error: str = ""
+
+
 class Operation(StrEnum):
     """What a head does on a target."""
 
@@ -210,7 +233,7 @@ class UnreadableVolume(Record):
 class Work(SparseRecord):
     """An operation and its arguments. Repeating it after an interruption is harmless."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"compare": 3, "lag_s": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"compare": 3, "lag_s": 3, "update": 3, "applied": 3}
 
     operation: Operation
     target: str
@@ -238,6 +261,9 @@ class Work(SparseRecord):
     """A verification also compares `device` with its backup."""
     lag_s: Duration = 0.0
     """The periods of the retention begin this much later."""
+    update: bool = False
+    """The restore is for an existing standby volume, which holds the backup `applied`, if known."""
+    applied: str = ""
 
 
 class BackupRun(SparseRecord):
@@ -252,7 +278,13 @@ class BackupRun(SparseRecord):
 class BackupTask(SparseRecord):
     """The state of a running job that works on a target. It is deleted when the job ends."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"legs": 3, "full": 3, "targets": 3, "note": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "legs": 3,
+        "full": 3,
+        "targets": 3,
+        "note": 3,
+        "origin": 3,
+    }
 
     id: JobId
     number: int
@@ -281,3 +313,5 @@ class BackupTask(SparseRecord):
     """All targets of a verification, in order."""
     note: str = ""
     """A remark for the job's result."""
+    origin: Origin | None = None
+    """What a standby volume records when its restore is complete."""

@@ -33,7 +33,8 @@ class JobKind(StrEnum):
     MANAGE = "manage"  # the set of managers changes
     TARGET = "target"  # a backup target is added
     BACKUP = "backup"
-    RESTORE = "restore"
+    RESTORE = "restore"  # also the update of a standby volume
+    PROMOTE = "promote"
     VERIFY = "verify"  # of a volume's backups
     PRUNE = "prune"  # a backup is deleted, or the weekly prune and partial check run
 
@@ -54,6 +55,7 @@ ADDED_JOB_KINDS: Final = {
     JobKind.TARGET: (2, JobKind.CREATE),
     JobKind.BACKUP: (2, JobKind.CREATE),
     JobKind.RESTORE: (2, JobKind.CREATE),
+    JobKind.PROMOTE: (3, JobKind.CREATE),
     JobKind.VERIFY: (2, JobKind.SCRUB),
     JobKind.PRUNE: (2, JobKind.SCRUB),
 }

@@ -10,7 +10,7 @@ from typing import ClassVar, Final, NamedTuple
 
 import msgspec
 
-from vastskyd.model.cluster.backups import BackupPlan, BackupSource
+from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
@@ -457,6 +457,7 @@ VOLUME_FIELDS: Final = {
     "backups": VolumeField(level=2),
     "backup_source": VolumeField(level=2),
     "restoring": VolumeField(level=2),
+    "origin": VolumeField(level=3, stored=True),
     "key_id": VolumeField(level=2, inherited=True, backed_up=True, shown=True),
     "unformatted": VolumeField(level=2),
     "store": VolumeField(level=2, stored=True),
@@ -527,7 +528,9 @@ class Volume(SparseRecord):
     backups: tuple[BackupPlan, ...] = ()
     backup_source: BackupSource | None = None
     restoring: bool = False
-    """A restore has created the volume and has not completed."""
+    """A restore or the update of a standby volume is writing it, and owns its attachment."""
+    origin: Origin | None = None
+    """Set while the volume is a standby volume, or its restore is incomplete."""
     key_id: str = ""
     """The key that unlocks an encrypted volume; else empty. All sizes in records and states include
     its LUKS header."""
@@ -579,6 +582,10 @@ class Volume(SparseRecord):
     def usable_bytes(self) -> int:
         """The size that users see."""
         return self.size_bytes - self.header_bytes
+
+    @property
+    def is_scheduled(self) -> bool:
+        return bool(self.schedule or self.backups or self.origin)
 
     def all_segments(self) -> tuple[Segment, ...]:
         """Returns the data segments, including new ones."""

@@ -58,6 +58,8 @@ def settings_of(volume: Volume) -> VolumeSettings:
         return _DEFAULTS
     values = values_of(volume, STORED)
     values["schedule"] = volume.schedule and msgspec.structs.replace(volume.schedule, failure="")
+    if volume.origin:
+        values["origin"] = msgspec.structs.replace(volume.origin, checked_s=0.0, error="")
     values["uses"] = tuple(
         msgspec.structs.replace(use, state=UseState.ATTACHED) if use.has_access else use
         for use in volume.uses

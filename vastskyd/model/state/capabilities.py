@@ -231,6 +231,14 @@ class Capability(Enum):
         cluster=lambda cluster: cluster.sealing_key,
     )
     BACKUP_COMPARISON = Row("comparing a backup", "0.5.0", roles=(Role.HEAD,))
+    STANDBY_VOLUMES = Row(
+        "a standby volume",
+        "0.5.0",
+        Scope.ALL,
+        roles=_ALL_ROLES,
+        volumes=lambda volume: volume.origin and (volume.origin.every_s or volume.origin.backup),
+        jobs=(JobKind.PROMOTE,),
+    )
     STORE_OPTIONS = Row("an append-only key, or reclaiming a store's space", "0.5.0", Scope.ALL)
     BUCKET_HOST_NAMES = Row("a certificate for virtual-hosted buckets", "0.5.0", Scope.ALL)
     RAID456 = Row(

@@ -20,10 +20,10 @@ from vastskyd.cli.commands.backup.extract import extract
 from vastskyd.cli.commands.backup.schedule import schedule
 from vastskyd.cli.commands.backup.target import ask_targets
 from vastskyd.cli.commands.backup.target import target as target_group
-from vastskyd.cli.commands.volume.arguments import ask_volume
+from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, this_head
 from vastskyd.cli.completion import backup_names, head_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.job_wait import check_request, start_job, start_jobs
+from vastskyd.cli.job_wait import check_request, run_in_sequence, start_job, start_jobs
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
@@ -31,6 +31,7 @@ from vastskyd.cli.options import (
     no_wait_option,
     not_empty,
     option,
+    optional_duration_s,
     yes_option,
 )
 from vastskyd.cli.outcome import absent
@@ -42,9 +43,13 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import joined
 from vastskyd.model.cluster.records import COPIES_MAX
 from vastskyd.model.errors import NotFoundError
+from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
+
+_HERE = "."
+_STANDBY_EVERY_S = 300.0
 
 
 @group
@@ -225,6 +230,11 @@ def verify(
         metavar="N", default_text="same as the original")  # fmt: skip
 @option("--head", field=requests.RestoreBackup.head, metavar="HEAD", callback=not_empty,
         shell_complete=head_names, default_text="any head")  # fmt: skip
+@option("--attach", metavar="[HEAD]", is_flag=False, flag_value=_HERE, callback=not_empty,
+        shell_complete=head_names, help="Attach the volume to HEAD, or to this host.")  # fmt: skip
+@option("--standby", is_flag=True, help="Keep applying new backups until `volume promote`.")
+@option("--every", "every_s", field=requests.RestoreBackup.every_s, metavar="TIME",
+        callback=optional_duration_s, default_text="5m")  # fmt: skip
 @change_options
 @no_wait_option
 @json_option
@@ -234,30 +244,74 @@ def restore(
     target: str | None,
     copies: int | None,
     head: str | None,
+    attach: str | None,
+    standby: bool,
+    every_s: float | None,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
 ) -> None:
     """Restore a backup to the new volume NEW.
 
-    Without @TIME, the latest backup is restored. No existing volume is changed. NEW can be attached
-    when the job has completed, and is deleted if the job fails or is cancelled.
+    Without @TIME, or with @latest, the latest backup is restored. No existing volume is changed.
+    NEW can be attached when the job has completed, and is deleted if the job fails or is cancelled.
 
     \b
     Examples:
       vastskyctl backup restore data restored
       vastskyctl backup restore data@20261225-020000 restored --from nas
+      vastskyctl backup restore data copy --standby --every 1h
 
-    With --json: Job.
+    With --json: Job; JobList with --attach.
     \f
     If several volumes on the target had the same name, give the volume's id as VOLUME. To restore
     the manager's database instead, see `cluster restore`.
     """
+    if attach and (standby or no_wait):
+        raise click.UsageError("--attach cannot be combined with --standby or --no-wait")
+    if every_s is not None and not (standby and every_s):
+        raise click.UsageError("--every needs --standby, and takes 5m to 366d")
     request = requests.RestoreBackup(
-        backup=name, name=new, target=target or "", copies=copies or 0, head=head or ""
-    )
+        backup=name.removesuffix("@latest"), name=new, target=target or "", copies=copies or 0,
+        head=head or "", every_s=(every_s or _STANDBY_EVERY_S) if standby else 0.0,
+    )  # fmt: skip
     with connect() as client:
-        start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+        if attach := this_head(client) if attach == _HERE else attach:
+            check_head(client, attach, "")
+        if not attach or options.dry_run:
+            start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+            return
+        then = options.apply(requests.AttachVolume(volume=new, head=NodeId(attach)), "attach")
+        run_in_sequence(client, (options.apply(request), then), as_json=as_json)
+
+
+@backup.command()
+@volumes_argument()
+@option("--every", field=requests.UpdateStandby.every_s, metavar="TIME",
+        callback=optional_duration_s)  # fmt: skip
+@change_options
+@no_wait_option
+@json_option
+def update(
+    volumes: tuple[str, ...],
+    every: float | None,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
+) -> None:
+    """Update standby volumes to the latest backups now.
+
+    \b
+    Example:
+      vastskyctl backup update data
+
+    With --json: Job; JobList for several volumes.
+    """
+    if every == 0:
+        raise click.UsageError("--every takes 5m to 366d; `volume promote` ends the updates")
+    changes = {name: requests.UpdateStandby(volume=name, every_s=every or 0.0) for name in volumes}
+    with connect() as client:
+        start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)
 
 
 @backup.command()
@@ -287,8 +341,10 @@ def delete(
     With --json: Job; JobList for several backups.
     """
     for name in names:
-        if "@" not in name:
-            raise click.UsageError(f"write VOLUME@TIME; see `vastskyctl backup list {name}`")
+        if "@" not in name.removesuffix("@latest"):
+            raise click.UsageError(
+                f"write VOLUME@TIME; see `vastskyctl backup list {name.partition('@')[0]}`"
+            )
     changes = options.apply_each(
         {name: requests.DeleteBackup(backup=name, target=target or "") for name in names}
     )

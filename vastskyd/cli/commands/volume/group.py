@@ -88,6 +88,7 @@ volume.commands = LazyCommands(
         "leave": "volume.local_attach:leave",
         "serve": "volume.serve:serve",
         "grow": "volume.grow:grow",
+        "promote": "volume.promote:promote",
         "rename": "volume.rename:rename",
         "move": "volume.move:move",
         "delete": "volume.delete:delete",
@@ -155,7 +156,9 @@ def _show_list(found: views.VolumeList) -> None:
 
 def _row(view: views.VolumeView) -> tuple[str, ...]:
     size = format_size(view.size_bytes)
-    state = paint(view.attachment or view.state)
+    state = (
+        "standby" if view.origin and view.origin.backup else paint(view.attachment or view.state)
+    )
     return (
         view.name, size, copies_cell(view), layout_cell(view), health(view), view.head, state,
         raw_cell(view), may_fail_cell(view), view.message,

@@ -8,6 +8,7 @@ import zlib
 
 import msgspec
 
+from vastskyd.manager.features.backups.standbys import recover_origin
 from vastskyd.manager.features.backups.state import tasks_of
 from vastskyd.manager.features.backups.times import DAY_S
 from vastskyd.manager.state.context import PlanningContext
@@ -51,4 +52,4 @@ def require_full_backups(context: PlanningContext, volume: Volume) -> None:
 def recover_plans(volume: Volume, evidence: Evidence) -> Recovered:
     """Takes the plans from the earlier record, because disks do not store them."""
     plans = () if evidence.before is None else _without_trusted_bases(evidence.before.backups)
-    return msgspec.structs.replace(volume, backups=plans), ()
+    return recover_origin(msgspec.structs.replace(volume, backups=plans), evidence)

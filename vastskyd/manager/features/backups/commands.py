@@ -7,7 +7,10 @@ import msgspec
 
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.snapshots import check_space
+from vastskyd.manager.features.backups.guards import interrupted
+from vastskyd.manager.features.backups.results import fail_task
 from vastskyd.manager.features.backups.snapshots import no_base, older_head, start_backup
+from vastskyd.manager.features.backups.standbys import origins, start_update, with_origin
 from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
@@ -19,6 +22,7 @@ from vastskyd.manager.features.backups.state import (
     results_of,
     retain,
     start_task,
+    update_of,
     usable_heads,
     volumes_with_plans,
 )
@@ -26,7 +30,13 @@ from vastskyd.manager.features.backups.times import DAY_S, find_zone, first_time
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.manager.state.support import all_managers, check_cluster, check_reported
+from vastskyd.manager.state.support import (
+    all_managers,
+    check_cluster,
+    check_hosts,
+    check_reported,
+    reported_hosts,
+)
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.backup_access import check_access
@@ -37,14 +47,16 @@ from vastskyd.model.cluster.backups import (
     BackupTarget,
     Keep,
     Operation,
+    Origin,
     Work,
     backup_selector,
     target_name,
 )
-from vastskyd.model.cluster.jobs import Job
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity, Volume
 from vastskyd.model.errors import (
     BusyError,
+    CancelledError,
     ConflictError,
     ExistsError,
     InvalidError,
@@ -147,11 +159,12 @@ def remove_target(context: PlanningContext, request: requests.RemoveBackupTarget
             raise BusyError(f"job {task.id} uses backup target {target.name}", hint=_WAIT)
     plans = [(v, plan) for v in volumes_with_plans(context) if (plan := plan_of(v, target.name))]
     scheduled = sorted(volume.name for volume, plan in plans if plan.schedule is not None)
+    scheduled += [volume.name for volume, each in origins(context) if each.target == target.name]
     if scheduled and not request.force:
         names = ", ".join(scheduled[:10]) + (", …" if scheduled[10:] else "")
         raise BusyError(
             f"volumes have a backup schedule for target {target.name}: {names}",
-            hint="turn their schedules off, or remove them with the target: --force",
+            hint="turn their schedules off, and promote or delete standby volumes; or use --force",
         )
     for volume, _ in plans:
         put_plan(context, volume.id, BackupPlan(target=target.name))
@@ -229,15 +242,15 @@ def _times(schedule: BackupSchedule) -> tuple[float, str, str]:
     return schedule.every_s, schedule.at, schedule.time_zone
 
 
+def _check_interval(every_s: float, between: str) -> None:
+    if every_s and not EVERY_MIN_S <= every_s <= EVERY_MAX_S:
+        message = f"the interval between {between} is out of range"
+        raise InvalidError(message, hint="ask for 5m to 366d")
+
+
 def _schedule(context: PlanningContext, request: requests.SetBackupSchedule) -> BackupSchedule:
-    if not EVERY_MIN_S <= request.every_s <= EVERY_MAX_S:
-        raise InvalidError(
-            "the interval between backups is out of range", hint="ask for 5m to 366d, or 0 for none"
-        )
-    if request.full_every_s and not EVERY_MIN_S <= request.full_every_s <= EVERY_MAX_S:
-        raise InvalidError(
-            "the interval between full reads is out of range", hint="ask for 5m to 366d"
-        )
+    _check_interval(request.every_s, "backups")
+    _check_interval(request.full_every_s, "full reads")
     counts = {each: getattr(request, f"keep_{each}") for each in Keep.__struct_fields__}
     for each, count in counts.items():
         if not 0 <= count <= KEEP_MAX:
@@ -296,7 +309,7 @@ def verify_backups(context: PlanningContext, request: requests.VerifyBackups) ->
         targets = [_target_for(context, volume, request.target).name]
     operation = Operation.REPAIR if request.repair else Operation.VERIFY
     work = _work(context, operation, selector, targets[0])
-    if volume is None or volume.restoring:
+    if volume is None or volume.restoring or volume.origin:
         return start_task(context, work, selector, targets=tuple(targets))
     known = BackedUpVolume(id=volume.id, name=volume.name, size_bytes=0)
     work = msgspec.structs.replace(work, volume=known, compare=request.compare)
@@ -337,4 +350,39 @@ def restore_backup(context: PlanningContext, request: requests.RestoreBackup) ->
     known = context.records.volume_named(work.selector)
     if known is not None and results_of(context, known.id, work.target).last_backup:
         work = msgspec.structs.replace(work, selector=known.id)
-    return start_task(context, work, name, new.id, head, copies=request.copies)
+    origin = None
+    if request.every_s:
+        _check_interval(request.every_s, "updates")
+        if "@" in work.selector:
+            raise InvalidError("a standby volume follows the latest backup", hint="omit @TIME")
+        check_cluster(context, Capability.STANDBY_VOLUMES, also=all_managers(context))
+        origin = Origin(target=work.target, volume_id="", every_s=request.every_s)
+    return start_task(context, work, name, new.id, head, copies=request.copies, origin=origin)
+
+
+def _origin_of(volume: Volume, *, force: bool = False) -> Origin:
+    if volume.origin is None:
+        hint = "`vastskyctl backup status` lists the standby volumes"
+        raise ConflictError(f"volume {volume.name} is not a standby volume", hint=hint)
+    if not (volume.origin.backup or force):
+        raise interrupted(volume)
+    return volume.origin
+
+
+def update_standby(context: PlanningContext, request: requests.UpdateStandby) -> Job:
+    origin = _origin_of(volume := context.records.volume(request.volume))
+    _check_interval(request.every_s, "updates")
+    _check_queue(context)
+    context.records.put(with_origin(volume, every_s=request.every_s or origin.every_s))
+    return start_update(context, volume, origin)
+
+
+def promote_volume(context: PlanningContext, request: requests.PromoteVolume) -> Job:
+    """Stops the update. The job ends when its head has released the volume, or is being fenced."""
+    _origin_of(volume := context.records.volume(request.volume), force=request.force)
+    check_hosts(context, Capability.STANDBY_VOLUMES, reported_hosts(context, all_managers(context)))
+    for job in context.running_jobs(JobKind.PROMOTE, subject=volume.id):
+        return job
+    if (task := update_of(context, volume.id)) and not task.outcome:
+        fail_task(context, task, CancelledError(f"volume {volume.name} was promoted"))
+    return context.start_job(JobKind.PROMOTE, volume.id, volume.name)

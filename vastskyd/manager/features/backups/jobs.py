@@ -8,6 +8,7 @@ from vastskyd.manager.derived.job_progress import (
     waiting_for_head,
 )
 from vastskyd.manager.features.backups.results import fail_task
+from vastskyd.manager.features.backups.standbys import follow_promotion
 from vastskyd.manager.features.backups.state import JOB_KINDS, run_status
 from vastskyd.manager.features.backups.tasks import (
     awaits_hosts,
@@ -83,6 +84,8 @@ def _backup_progress(context: PlanningContext, job: Job) -> Progress:
         return job.total_bytes, waiting_for_head(context, volume, "detach the volume")
     if job.kind is not JobKind.RESTORE:
         return snapshot_progress(context, job, volume)
+    if volume.attachment and volume.attachment.mending:
+        return 0, waiting_for_head(context, volume, "repair the volume")
     preparing = preparation_note(context, new_extents(volume, volume.segments))
     return 0, preparing or waiting_for_head(context, volume, "attach the volume")
 
@@ -91,4 +94,10 @@ def _cancel_backup(context: PlanningContext, job: Job) -> None:
     fail_task(context, context.records.backup_tasks[job.id], CancelledError(CANCELLED))
 
 
-JOB_TYPES = dict.fromkeys(JOB_KINDS.values(), JobType(_backup_progress, _cancel_backup))
+def _promotion_progress(context: PlanningContext, job: Job) -> Progress:
+    return 0, waiting_for_head(context, context.job_volume(job), "stop the update")
+
+
+JOB_TYPES = dict.fromkeys(JOB_KINDS.values(), JobType(_backup_progress, _cancel_backup)) | {
+    JobKind.PROMOTE: JobType(_promotion_progress, "a promotion cannot be undone", follow_promotion)
+}

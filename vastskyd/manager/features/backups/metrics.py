@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Final
 
+from vastskyd.manager.features.backups.standbys import origins
+from vastskyd.manager.features.backups.times import is_outdated
 from vastskyd.manager.features.backups.views import backup_statuses, retained_backups
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.views import BackupStatus
@@ -30,9 +32,12 @@ BACKUP_PRUNE_FAILED = Metric(
     "Whether expired backups or unused data were not removed",
     _BACKUP,
 )
+STANDBY_AGE = Metric("vastsky_standby_age_seconds", "The age of a standby volume's data", _BACKUP)
+STANDBY_LATE = Metric("vastsky_standby_late", "Whether a standby volume is outdated", _BACKUP)
 
 METRICS = (
     BACKUP_SUCCESS, BACKUP_ADDED, BACKUP_LATE, BACKUP_FAILURES, BACKUP_DAMAGED, BACKUP_PRUNE_FAILED,
+    STANDBY_AGE, STANDBY_LATE,
 )  # fmt: skip
 
 _Labels = tuple[str, ...]
@@ -64,3 +69,8 @@ def backup_metrics(look: Callable[[], PlanningContext]) -> Steps:
     damaged |= {labels: bool(each.damage) for labels, each in shown}
     yield Family(BACKUP_DAMAGED, list(damaged.items())[:SERIES_MAX])
     yield Family(BACKUP_PRUNE_FAILED, ((labels, bool(each.prune_error)) for labels, each in shown))
+    now_s = context.wall_s
+    standbys = [((v.name, v.id, each.target), each) for v, each in origins(context) if each.backup]
+    standbys = sorted(standbys, key=lambda pair: not is_outdated(pair[1], now_s))[:SERIES_MAX]
+    yield Family(STANDBY_AGE, ((labels, max(0, now_s - each.made_s)) for labels, each in standbys))
+    yield Family(STANDBY_LATE, ((labels, is_outdated(each, now_s)) for labels, each in standbys))

@@ -6,7 +6,8 @@ complete, the volume appears as `creating`, commands refuse it, and its device h
 
 import msgspec
 
-from vastskyd.manager.features.backups.state import tasks_of, usable_heads
+from vastskyd.manager.features.backups.standbys import adopt_working_copy
+from vastskyd.manager.features.backups.state import update_of, usable_heads
 from vastskyd.manager.rules.attachment.attach import begin_detach, fence_dead_head
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.legs.copy_changes import described
@@ -24,7 +25,7 @@ from vastskyd.manager.state.support import (
     unsupported,
 )
 from vastskyd.manager.state.volumes import add_volume, check_name_free, new_volume
-from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
+from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation, Origin
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, LAYOUTS
 from vastskyd.model.cluster.pools import Pool
@@ -59,7 +60,8 @@ def create_restored_volume(
     _check_reports(context, original)
     copies, layout = _geometry(context, original, task)
     thin = original.thin and not hosts_without(context, Capability.POOLS)
-    pool = new_pool(context, original.size_bytes, ()) if thin else None
+    pool = new_pool(context, original.size_bytes, ()) if thin or task.origin else None
+    every_s = task.origin.every_s if task.origin else 0.0
     policy = placement_policy(context, copies, layout, key_id=original.key_id)
     if original.for_guest:
         policy = _for_guest(context, original.size_bytes, policy, pool)
@@ -82,6 +84,7 @@ def create_restored_volume(
         layout=layout,
         pool=pool,
         restoring=True,
+        origin=Origin(target=task.work.target, volume_id=backup.volume_id, every_s=every_s),
     )
     add_volume(context, volume, placed, metadata_bytes)
     work = msgspec.structs.replace(
@@ -140,20 +143,31 @@ def _geometry(
 
 
 def finish_restores(context: PlanningContext) -> None:
-    """Detaches each restored volume. It is then released if it is complete, or else deleted."""
+    """Detaches each restored volume. It is then released if it is complete, or else deleted.
+    A standby volume keeps its last backup, and what a rebuild has found is left to the user."""
     for volume in context.volumes():
         if not volume.restoring:
             continue
-        task = next(iter(tasks_of(context, volume.id)), None)
+        task, on, origin = update_of(context, volume.id), volume.attachment, volume.origin
+        if task is not None and task.work.update and not (task.outcome or _is_writing(task)):
+            task = None  # it waits for a new working copy
         if task is not None and not task.outcome:
             continue
-        if volume.attachment is not None:
-            kept = volume if task else _without_name(context, volume)
+        is_kept = origin is not None and bool(origin.backup or origin.error)
+        # A head that cannot be fenced must not prevent a promotion and a forced attach.
+        if on is not None and not (is_kept and on.state is AttachmentState.UNFENCED):
+            kept = volume if task or is_kept else _without_name(context, volume)
             _detach(context, kept, complete=task is not None)
+        elif task is None and is_kept:
+            context.records.put(msgspec.structs.replace(volume, restoring=False))
         elif task is None:
             _delete(context, volume)
         else:
             _release(context, volume, task)
+
+
+def _is_writing(task: BackupTask) -> bool:
+    return task.head is not None and task.work.operation is Operation.RESTORE
 
 
 def _without_name(context: PlanningContext, volume: Volume) -> Volume:
@@ -189,11 +203,16 @@ def _delete(context: PlanningContext, volume: Volume) -> None:
 
 
 def _release(context: PlanningContext, volume: Volume, task: BackupTask) -> None:
-    context.records.put(msgspec.structs.replace(volume, restoring=False))
+    origin, original = task.origin, task.work.volume
+    if origin and volume.origin:
+        every_s, now_s = volume.origin.every_s, context.wall_s
+        origin = msgspec.structs.replace(origin, every_s=every_s, checked_s=now_s, error="")
+    context.records.put(volume := msgspec.structs.replace(volume, restoring=False, origin=origin))
     context.records.delete(task)
+    if task.work.update and original:
+        adopt_working_copy(context, volume, original.size_bytes)
     message = f"volume {volume.name} is {task.outcome}"
     context.event(Severity.INFO, "volume-restored", volume.id, message)
-    original = task.work.volume
     had_parity = original is not None and any(
         each == original.layout and traits.parity_legs for each, traits in LAYOUTS.items()
     )

@@ -13,6 +13,7 @@ from vastskyd.manager.features.backups.findings import (
     record_contents,
 )
 from vastskyd.manager.features.backups.restores import create_restored_volume
+from vastskyd.manager.features.backups.standbys import queue_update, record_attempt, with_origin
 from vastskyd.manager.features.backups.state import (
     change_results,
     names_of,
@@ -75,7 +76,10 @@ def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -
         error = from_code(error.code, f"{error.message}; not verified: {later}", error.hint)
     context.fail_job(job, error)
     volume, plan = context.records.volumes.get(task.volume), _plan(context, task)
-    if isinstance(error, CancelledError):
+    if work.update and volume:  # what looks like damage may be the other cluster's retention
+        why = "" if isinstance(error, CancelledError) else error.message[:ERROR_LENGTH_MAX]
+        record_attempt(context, volume, why)
+    elif isinstance(error, CancelledError):
         if plan is not None and work.keep is not None:
             put_plan(context, task.volume, _with_next_time(context, plan))
     elif work.operation is Operation.BACK_UP:
@@ -220,14 +224,25 @@ def _found(context: PlanningContext, task: BackupTask, status: RunStatus) -> Non
     backup, target = _the_backup(status), task.work.target
     if not names_of(results_of(context, backup.volume_id, target)):
         change_results(context, backup.volume_id, target, names=(backup.volume,))
-    create_restored_volume(context, task, backup, status.volume)
+    if not task.work.update:
+        create_restored_volume(context, task, backup, status.volume)
+    elif backup.id != task.work.applied:
+        queue_update(context, task, backup)
+    else:
+        record_attempt(context, volume := context.records.volumes[task.volume])
+        end_task(context, task, f"volume {volume.name} equals the latest backup, {backup.name}")
 
 
 def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     """Records the outcome. The job ends when the volume is detached (restores.py)."""
-    outcome = f"restored from backup {_the_backup(status).name} on {task.work.target}"
-    original = context.records.volumes.get(VolumeId(_the_backup(status).volume_id))
-    if original is not None and any(plan.schedule for plan in original.backups):
+    backup, volume = _the_backup(status), context.records.volumes[task.volume]
+    outcome = f"restored from backup {backup.name} on {task.work.target}"
+    original = context.records.volumes.get(VolumeId(backup.volume_id))
+    if task.origin or task.work.update:
+        volume = with_origin(volume, backup=backup.name, backup_id=backup.id, made_s=backup.made_s)
+        task = msgspec.structs.replace(task, origin=volume.origin)
+        outcome = f"a standby of backup {backup.name}; {format_size(status.done_bytes)} copied"
+    elif original is not None and any(plan.schedule for plan in original.backups):
         outcome += f"; it does not inherit the backup schedule of {original.name}"
     context.records.put(msgspec.structs.replace(task, head=None, run=None, outcome=outcome))
 

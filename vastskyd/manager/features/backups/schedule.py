@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.features.backups.results import record_failure
 from vastskyd.manager.features.backups.snapshots import has_backup_devices_in_use, start_backup
+from vastskyd.manager.features.backups.standbys import is_update_due
 from vastskyd.manager.features.backups.state import backup_in_progress, put_plan
 from vastskyd.manager.features.backups.times import is_ahead, is_due, next_time_s
 from vastskyd.manager.features.objects.state import part_of
@@ -26,7 +27,8 @@ def has_backup_work(context: PlanningContext, volume: Volume) -> bool:
     if volume.restoring or volume.backup_source is not None or has_backup_devices_in_use(volume):
         return True
     wall_s = context.wall_s
-    return any(is_due(plan, wall_s) or is_ahead(plan, wall_s) for plan in volume.backups)
+    plans = (is_due(plan, wall_s) or is_ahead(plan, wall_s) for plan in volume.backups)
+    return any(plans) or is_update_due(volume, wall_s)
 
 
 def start_due_backups(context: PlanningContext) -> None:

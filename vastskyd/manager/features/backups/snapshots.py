@@ -120,7 +120,7 @@ def delete_backup_snapshots(context: PlanningContext) -> None:
     for volume in context.volumes():
         if volume.backups:
             _drop_bases(context, volume)
-        if volume.pool is not None and volume.pool.backups:
+        if volume.pool is not None and volume.pool.backups and not volume.restoring:
             _delete_unused(context, context.records.volumes[volume.id])
 
 

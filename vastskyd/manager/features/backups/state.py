@@ -134,6 +134,11 @@ def tasks_of(context: PlanningContext, volume: VolumeId) -> list[BackupTask]:
     return [task for task in context.records.backup_tasks.values() if task.volume == volume]
 
 
+def update_of(context: PlanningContext, volume: VolumeId) -> BackupTask | None:
+    """Returns the task that restores or updates the volume."""
+    return next((t for t in tasks_of(context, volume) if t.work.operation in RESTORE_STEPS), None)
+
+
 def backup_in_progress(
     context: PlanningContext, volume: VolumeId, target: str
 ) -> BackupTask | None:
@@ -171,10 +176,12 @@ def _selects(context: PlanningContext, task: BackupTask, volume: str) -> bool:
 
 
 def pending_restore(context: PlanningContext, task: BackupTask) -> BackupTask | None:
-    """Returns a queued or running restore from the task's repository."""
+    """Returns a queued or running restore from the task's repository. A queued update does not
+    count, because a long check would be interrupted forever."""
     for other in context.records.backup_tasks.values():
         is_pending = other.work.operation in RESTORE_STEPS and not other.outcome
-        if is_pending and may_share_repository(context, task, other):
+        has_priority = other.head or not other.work.update
+        if is_pending and has_priority and may_share_repository(context, task, other):
             return other
     return None
 

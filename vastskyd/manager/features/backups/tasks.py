@@ -16,6 +16,7 @@ from vastskyd.manager.features.backups.results import (
     release_source,
 )
 from vastskyd.manager.features.backups.snapshots import no_base, older_head
+from vastskyd.manager.features.backups.standbys import with_working_copy
 from vastskyd.manager.features.backups.state import (
     RESTORE_STEPS,
     may_share_repository,
@@ -119,7 +120,9 @@ def possible_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
         on = volume.attachment
         if volume.state is not VolumeState.AVAILABLE or (volume.pool and not has_metadata(volume)):
             return []
-        if on is not None:
+        if task.work.update:  # each run starts with a new working copy
+            heads = [] if on or volume.restoring else heads
+        elif on is not None:
             heads = [] if on.state in _LEAVING else [on.head]
         elif not volume.restoring and not RepairCheck(context).is_safe_to_attach(volume):
             return []
@@ -169,6 +172,7 @@ def _assign(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
         source = BackupSource(device=work.device, size_bytes=size_bytes, head=head)
         context.records.put(msgspec.structs.replace(volume, backup_source=source))
     elif volume.attachment is None:
+        volume = with_working_copy(volume, size_bytes) if work.update else volume
         begin_attachment(context, volume, head)
 
 
@@ -225,7 +229,8 @@ def _await_shutdown(context: PlanningContext, task: BackupTask, head: NodeId) ->
 def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None:
     """Returns why the task can never complete."""
     operation, volume = task.work.operation, own_volume(context, task)
-    if volume is None and _needs_device(task.work):
+    is_gone = task.volume not in context.records.volumes
+    if is_gone and (task.work.update or _needs_device(task.work)):
         name = context.records.jobs[task.id].about.partition("@")[0]
         return ConflictError(f"volume {name} was deleted")
     on = None if volume is None else volume.user_attachment()
@@ -346,7 +351,7 @@ def _retention(context: PlanningContext, task: BackupTask, volume: Volume) -> Ke
     for other in context.records.backup_tasks.values():
         target, source = repository_of(context, other)
         # Before the backup is found, its name may be any former name of the volume.
-        may_need = other.work.operation is Operation.FIND or (
+        may_need = (other.work.operation is Operation.FIND and not other.work.update) or (
             other.work.operation is Operation.RESTORE and source == volume.id
         )
         if may_need and target == plan.target:

@@ -4,7 +4,7 @@ one additional backup, and never suspends a schedule."""
 from datetime import UTC, datetime, time, timedelta, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule
+from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Origin
 
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
@@ -72,3 +72,8 @@ def is_late(plan: BackupPlan, wall_s: float) -> bool:
         return False
     grace_s = min(max(plan.schedule.every_s, HOUR_S), 12 * HOUR_S)
     return wall_s > plan.schedule.due_s + grace_s
+
+
+def is_outdated(origin: Origin, wall_s: float) -> bool:
+    """Allows one interval for each cluster's schedule, and an hour for the transfers."""
+    return bool(origin.backup) and wall_s - origin.made_s > 2 * origin.every_s + HOUR_S

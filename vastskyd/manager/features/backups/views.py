@@ -5,6 +5,8 @@ from collections.abc import Iterator
 import msgspec
 
 from vastskyd.manager.features.backups.bases import full_every_s, is_incremental
+from vastskyd.manager.features.backups.guards import interrupted
+from vastskyd.manager.features.backups.standbys import origins
 from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
@@ -13,7 +15,7 @@ from vastskyd.manager.features.backups.state import (
     unprotected_successor,
     volumes_with_plans,
 )
-from vastskyd.manager.features.backups.times import is_late, next_attempt_s
+from vastskyd.manager.features.backups.times import is_late, is_outdated, next_attempt_s
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListBackupTargets
@@ -21,13 +23,14 @@ from vastskyd.model.api.views import (
     BackupStatus,
     BackupTargetList,
     BackupTargetView,
+    OriginView,
     Problem,
     RetainedBackupsView,
     SubjectType,
     VolumeView,
 )
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, BackupTarget, lost_head_note
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Severity, Volume, VolumeState
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.times import format_duration, shown_time
 
@@ -79,13 +82,29 @@ def _name(context: PlanningContext, volume_id: VolumeId, plan: BackupPlan) -> st
     return names_of(plan)[-1] if volume is None else volume.name
 
 
-def target_notes(context: PlanningContext) -> Iterator[str]:
+def backup_notes(context: PlanningContext) -> Iterator[str]:
+    if standbys := [(each.made_s, v.name) for v, each in origins(context) if each.backup]:
+        made_s, name = min(standbys)
+        rank = f", the oldest of {len(standbys)}" if standbys[1:] else ""
+        yield _age(context, name, made_s) + rank
     for target in context.records.backup_targets.values():
         if target.access.url.startswith("/") and target.head not in context.records.nodes:
             yield lost_head_note(target.name, target.access.url)
 
 
+def _age(context: PlanningContext, name: str, made_s: float) -> str:
+    age = format_duration(max(0, context.wall_s - made_s))
+    return f"the data of standby volume {name} is {age} old"
+
+
 def with_backups(context: PlanningContext, volume: Volume, view: VolumeView) -> VolumeView:
+    if origin := volume.origin:
+        members = msgspec.structs.asdict(origin) | {"late": is_outdated(origin, context.wall_s)}
+        view = msgspec.structs.replace(view, origin=msgspec.convert(members, OriginView))
+    if not origin.backup if origin else volume.restoring:
+        note = (origin.error if origin else "") or "it is being restored from a backup"
+        message = "; ".join(filter(None, (view.message, note)))
+        view = msgspec.structs.replace(view, state=VolumeState.CREATING, message=message)
     return msgspec.structs.replace(view, backups=backup_statuses(context, volume))
 
 
@@ -130,17 +149,33 @@ def backup_problems(context: PlanningContext) -> Iterator[Problem]:
     rest."""
     for volume_id, plan in all_results(context):
         volume, name = context.records.volumes.get(volume_id), _name(context, volume_id, plan)
-        found = [
+        for found in (
             *_damage(name, volume_id, plan),
             *(_problems(context, volume, plan) if volume else ()),
-        ]
-        for kind, message, hint in found:
-            problem = Problem(kind=kind, severity=Severity.WARNING, message=message, hint=hint)
-            if volume is not None:
-                problem = msgspec.structs.replace(
-                    problem, subject_type=SubjectType.VOLUME, subject=volume_id, about=name
-                )
-            yield problem
+        ):
+            yield _problem(volume, *found)
+    for volume, origin in origins(context):
+        update = (
+            f"`vastskyctl backup update {volume.name}{'' if origin.every_s else ' --every 5m'}`"
+        )
+        if origin.error and not origin.backup:
+            error = interrupted(volume)
+            yield _problem(volume, "restore-interrupted", error.message, error.hint)
+        elif origin.error:
+            message = f"standby volume {volume.name} was not updated: {origin.error}"
+            yield _problem(volume, "standby-failed", message, f"to update it: {update}")
+        if is_outdated(origin, context.wall_s):
+            hint = f"check that its original is still backed up to {origin.target}; then {update}"
+            yield _problem(volume, "standby-late", _age(context, volume.name, origin.made_s), hint)
+
+
+def _problem(volume: Volume | None, kind: str, message: str, hint: str) -> Problem:
+    problem = Problem(kind=kind, severity=Severity.WARNING, message=message, hint=hint)
+    if volume is None:
+        return problem
+    return msgspec.structs.replace(
+        problem, subject_type=SubjectType.VOLUME, subject=volume.id, about=volume.name
+    )
 
 
 def _damage(name: str, volume_id: VolumeId, plan: BackupPlan) -> Iterator[_Finding]:

@@ -232,10 +232,10 @@ def _numbered(texts: tuple[str, ...]) -> list[tuple[int, str]]:
 def _adopted(context: PlanningContext, text: str, name: str) -> Volume:
     """Returns the volume under its name in the store."""
     volume = context.records.volume(text)
-    if volume.serving is not None or volume.user_attachment() is not None or volume.restoring:
+    if volume.serving or volume.user_attachment() or volume.restoring or volume.origin:
         raise BusyError(
             f"volume {volume.name} is in use, or is named twice",
-            hint="it must be detached, completely restored, and not served",
+            hint="it must be detached, completely restored or promoted, and not served",
         )
     if volume.for_guest or volume.shared:
         raise ConflictError(

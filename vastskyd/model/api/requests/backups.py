@@ -118,8 +118,10 @@ class VerifyBackups(JobRequest):
 class RestoreBackup(JobRequest):
     """Restores a backup to a new volume, which cannot be used until the job has completed."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"every_s": 3}
+
     backup: str
-    """The backup, as VOLUME@TIME; VOLUME alone selects its latest backup."""
+    """The backup, as VOLUME@TIME; VOLUME alone or VOLUME@latest selects its latest backup."""
     name: str
     """The new volume's name."""
     target: str = ""
@@ -129,6 +131,25 @@ class RestoreBackup(JobRequest):
     original had parity. API: 0 for the same as the original."""
     head: str = ""
     """The head that writes the volume. API: Empty for any."""
+    every_s: Duration = 0.0
+    """The interval between the updates of a standby volume, from 5 minutes to a year. API: In
+    seconds; 0 restores an ordinary volume."""
+
+
+class UpdateStandby(JobRequest):
+    """Updates a standby volume to the latest backup now, or returns the running update."""
+
+    volume: str
+    every_s: Duration = 0.0
+    """Also change the interval between updates. API: In seconds; 0 leaves it unchanged."""
+
+
+class PromoteVolume(JobRequest):
+    """Turns a standby volume into an ordinary one, and discards an incomplete update."""
+
+    volume: str
+    force: bool = False
+    """Also accept a volume whose restore was interrupted by the loss of the manager's database."""
 
 
 class DeleteBackup(JobRequest):

@@ -92,6 +92,25 @@ class VolumeBackupList(Record):
     """The token of the next page; empty after the last one, and always with `--json`."""
 
 
+class OriginView(Record):
+    """The backups from which a standby volume or an incomplete restore is written."""
+
+    target: str
+    """The target's name."""
+    volume_id: str
+    """The id of the original volume."""
+    every_s: Duration
+    """The interval between updates; 0 if there are none."""
+    backup: str
+    """The backup that the volume equals; empty until the first restore has completed."""
+    made_s: PointInTime
+    """The time of that backup's contents."""
+    late: bool
+    """Whether that backup is older than two intervals and an hour."""
+    error: str
+    """Why the last update failed; empty if it did not."""
+
+
 class BackupStatus(Record):
     """The schedule and the last results of a volume's backups to one target."""
 

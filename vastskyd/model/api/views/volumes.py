@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from vastskyd.model.api.views.backups import BackupStatus, RetainedBackupsView
+from vastskyd.model.api.views.backups import BackupStatus, OriginView, RetainedBackupsView
 from vastskyd.model.cluster.records import (
     AttachmentState,
     CacheMode,
@@ -215,6 +215,7 @@ class VolumeView(Record):
         "cache_note": 2,
         "shared": 2,
         "users": 2,
+        "origin": 3,
     }
 
     id: VolumeId
@@ -315,6 +316,8 @@ class VolumeView(Record):
     """Whether several hosts may attach the volume."""
     users: tuple[UserView, ...] = ()
     """The hosts that have the `device` of a shared volume. Its head need not be one of them."""
+    origin: OriginView | None = None
+    """Set for a standby volume and an incomplete restore, neither of which can be attached."""
 
 
 class ServedAt(Record):
