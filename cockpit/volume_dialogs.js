@@ -305,17 +305,23 @@ export const scrubIntro = volumes => [
 ];
 
 export function scrub(volume) {
+    const hosts = [...new Set(volume.segments.flatMap(segment => segment.legs.map(leg => leg.node)))].sort();
     openDialog({
         title: format(_("Scrub volume $0"), volume.name),
         button: _("Scrub"),
-        values: { rewrite_parity: false },
+        values: { rewrite_parity: false, keep: "" },
         intro: () => scrubIntro([volume]),
         fields: () => [volume.parity_legs && {
             name: "rewrite_parity", label: _("Rewrite parity that does not match"), kind: "checkbox",
             help: _("Verify the data first: the parity then matches it even if it is wrong."),
+        }, !volume.parity_legs && volume.scrubbed?.undecided_bytes > 0 && hosts.length > 1 && {
+            name: "keep", label: _("Without a majority"), kind: "select",
+            options: [["", _("Only report differences")], ...hosts.map(host => [host, format(_("Keep the copy on $0"), host)])],
+            help: _("Keeping one copy overwrites the others where they differ. This cannot be undone."),
         }],
         request: values => volumeRequest(volume, "Scrub", "", [], values),
-        command: ({ rewrite_parity }) => ["volume", "scrub", volume.name, ...(rewrite_parity ? ["--rewrite-parity"] : [])],
+        command: ({ rewrite_parity, keep }) =>
+            ["volume", "scrub", volume.name, ...(keep ? ["--keep", keep] : []), ...(rewrite_parity ? ["--rewrite-parity"] : [])],
         success: () => format(_("Scrubbed volume $0"), volume.name),
     });
 }

@@ -1181,9 +1181,9 @@
       </arg>
     </method>
     <method name="Scrub">
-      <annotation name="org.gtk.GDBus.DocString" value="Verifies the copies or the parity of the attached volume. Copies that differ are repaired by majority. Errors: Busy, Conflict, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
+      <annotation name="org.gtk.GDBus.DocString" value="Verifies the copies or the parity of the attached volume. Copies that differ are repaired by majority. Errors: Busy, Conflict, NotFound. polkit: org.vastsky.vastsky1.change-volume, with keep org.vastsky.vastsky1.destroy-data and org.vastsky.vastsky1.change-volume." />
       <arg name="options" type="a{sv}" direction="in">
-        <annotation name="org.gtk.GDBus.DocString" value="rewrite_parity (b): Recompute parity that does not match the data. The data stays as it is.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+        <annotation name="org.gtk.GDBus.DocString" value="rewrite_parity (b): Recompute parity that does not match the data. The data stays as it is.&#10;keep (s): Where copies differ without a majority, overwrite the others with the copy on this node, or on this disk (NODE:PATH or id). This cannot be undone.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="job" type="o" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />

@@ -146,6 +146,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "Serve", "asa{sv}", [["iqn.2020-01.com.example:a"], {}], "change-volume", DATA),
     (VOLUME, "StopServing", "a{sv}", [{}], "change-volume", DATA),
     (VOLUME, "Scrub", "a{sv}", [{}], "change-volume", DATA),
+    (VOLUME, "Scrub", "a{sv}", [{"keep": Variant("s", "m1")}], "destroy-data", DATA),
     (VOLUME, "Snapshot", "sa{sv}", ["monday", {}], "change-volume", DATA),
     (VOLUME, "SetSnapshotSchedule", "dxa{sv}", [3600.0, 24, {}], "change-volume", DATA),
     (VOLUME, "AttachSnapshot", "sa{sv}", ["monday", {}], "attach-volume", DATA),

@@ -7,10 +7,13 @@ from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, TUNING, SimCluster
 from tests.sim.fixtures.legs import all_equal, data, flip, leg_of, scrub
+from tests.sim.fixtures.releases import run_older
+from tests.sim.fixtures.volumes import simulate
+from tests.sim.parity import parity_cluster
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.errors import BusyError, ConflictError
+from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
 from vastskyd.model.units import MIB
 from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.array import FakeArray
@@ -112,6 +115,41 @@ def test_two_different_copies_have_no_majority() -> None:
         cluster.world.check()
 
     loop.run(main(), LIMIT_S)
+
+
+@pytest.mark.parametrize(("copies", "damaged", "kept"), [(2, 0, 1), (2, 1, 0), (3, 0, 0)])
+def test_kept_copy_decides_only_without_a_majority(copies: int, damaged: int, kept: int) -> None:
+    async def main() -> None:
+        cluster = await attached(copies=copies)
+        before = data(cluster)
+        flip(cluster, 1, damaged, 9000)
+        node = (await cluster.volume("v")).segments[1].legs[kept].node
+        job = await cluster.do(requests.ScrubVolume(volume="v", keep=node), 600)
+        assert job.message.endswith(f"the copy on {node}")
+        assert data(cluster) == before
+
+    loop.run(main(), LIMIT_S)
+
+
+def test_kept_copy_must_be_unambiguous(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create(size_bytes=8 * MIB)
+        await cluster.attach(head="n1")
+        before, state = data(cluster), cluster.state()
+        right = state.disk_of(leg_of(cluster, 0, 1)[0])
+        (empty,) = (disk for disk in state.disks if not state.extents_on(disk))
+        flip(cluster, 0, 0, 9000)
+        for keep, why in (("n1", "several copies"), (empty, "no in-sync copy"), ("n9", "no node")):
+            with pytest.raises((ConflictError, NotFoundError), match=why):
+                await cluster.ask(requests.ScrubVolume(volume="v", keep=keep))
+        await cluster.do(requests.ScrubVolume(volume="v", keep=f"n1:{right.path}"))
+        assert data(cluster) == before
+        run_older(monkeypatch, {"n1"}, "0.4.0")
+        await asyncio.sleep(60)
+        with pytest.raises(ConflictError, match="not supported on n1"):
+            await cluster.ask(requests.ScrubVolume(volume="v", keep=right.id))
+
+    simulate(body, lambda: parity_cluster(1, 1, disks=3))
 
 
 def test_three_different_copies_have_no_majority() -> None:

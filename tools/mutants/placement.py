@@ -94,7 +94,7 @@ MUTANTS = (
         "placement-class-is-not-stored",
         "a database rebuild loses the classes that were set",
         "vastskyd/storage/service.py",
-        ("await self._enrolled.store_class(disk)", "pass"),
+        ("await self._enrolled.update(disk)", "pass"),
         f"{_CLASSES}::test_classes_and_settings_survive_a_database_rebuild",
     ),
 )

@@ -442,7 +442,7 @@ VOLUME = Interface(
             "Scrub", requests.ScrubVolume,
             "Verifies the copies or the parity of the attached volume. Copies that differ are"
             " repaired by majority.",
-            Action.CHANGE_VOLUME, target=("volume",),
+            Action.CHANGE_VOLUME, destroys=("keep",), target=("volume",),
             raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(

@@ -265,7 +265,7 @@ class EnrolledDisks:
             disk=spec.id,
             cluster_name=self._cluster_name,
             area_start_bytes=AREA_START_BYTES,
-            area_end_bytes=align_down(block.size_bytes) - MIB,
+            area_end_bytes=_area_end_bytes(block),
             disk_class=spec.disk_class or _proposed_class(block),
         )
         # Both slots are written, so that no older metadata remains on the disk.
@@ -352,13 +352,21 @@ class EnrolledDisks:
             enrolled.unsure = False
             enrolled.unstored = unstored_settings(description)
 
-    async def store_class(self, spec: DiskSpec) -> None:
-        """Writes the class to the disk's metadata, where a database rebuild finds it."""
-        enrolled = self.get(spec.id)
-        if enrolled is not None and spec.disk_class not in ("", enrolled.description.disk_class):
-            await self.describe(
-                spec.id, lambda now: msgspec.structs.replace(now, disk_class=spec.disk_class)
+    async def update(self, spec: DiskSpec) -> None:
+        """Writes the disk's class, for a database rebuild, and any added space to its metadata."""
+        if (enrolled := self.get(spec.id)) is None:
+            return
+
+        def updated(now: DiskDescription) -> DiskDescription:
+            return msgspec.structs.replace(
+                now,
+                disk_class=spec.disk_class or now.disk_class,
+                area_end_bytes=max(now.area_end_bytes, _area_end_bytes(enrolled.block)),
             )
+
+        if updated(enrolled.description) != enrolled.description:
+            await self.verify(enrolled)
+            await self.describe(spec.id, updated)
 
     async def verify(self, enrolled: EnrolledDisk) -> None:
         """Raises ConflictError if another program or host has replaced the disk's metadata."""
@@ -472,6 +480,10 @@ class EnrolledDisks:
                 return reason, _claim(self._present[disk].description)
         foreign = self._foreign.get(block.path, _Foreign(block.found))
         return foreign.reason, foreign.claim
+
+
+def _area_end_bytes(block: BlockDevice) -> int:
+    return align_down(block.size_bytes) - MIB
 
 
 def _proposed_class(block: BlockDevice) -> str:

@@ -218,8 +218,8 @@ class StorageRole:
         await self._unmap_unknown(desired, before.devices)
         await self._export(desired, left)
         for disk in desired.disks:
-            with self._retried(f"class of disk {disk.path}"):
-                await self._enrolled.store_class(disk)
+            with self._retried(f"metadata of disk {disk.path}"):
+                await self._enrolled.update(disk)
         after = await self._observe()
         report = self._report(desired, after)
         is_served = bool(after.exports or after.servers)

@@ -9,8 +9,8 @@ BLOCK_BYTES = 4096
 
 
 class Difference(msgspec.Struct, frozen=True):
-    """A block that differs between copies. `right` is the content that more than half of at least
-    three copies have, None without such a majority. `wrong` has the indexes of the other copies."""
+    """A block that differs between copies. `right` is the content to repair it with, None if that
+    is unknown. `wrong` has the indexes of the other copies."""
 
     offset_bytes: int
     right: bytes | None
@@ -25,8 +25,9 @@ class Patch(msgspec.Struct, frozen=True):
     content: bytes
 
 
-def differences(copies: Sequence[bytes]) -> tuple[Difference, ...]:
+def differences(copies: Sequence[bytes], keep: int | None = None) -> tuple[Difference, ...]:
     """Returns the blocks that differ, in order. The copies have equal lengths, in whole blocks.
+    The majority is right, or else the copy with the index `keep`.
 
     >>> a, b = bytes(4096), b"b" * 4096
     >>> differences([a, a]), differences([a + a, a + b, a + a])[0].wrong
@@ -36,20 +37,23 @@ def differences(copies: Sequence[bytes]) -> tuple[Difference, ...]:
     """
     if all(copy == copies[0] for copy in copies[1:]):
         return ()
-    return tuple(_differences(copies))
+    return tuple(_differences(copies, keep))
 
 
-def _differences(copies: Sequence[bytes]) -> Iterator[Difference]:
+def _differences(copies: Sequence[bytes], keep: int | None) -> Iterator[Difference]:
     for at in range(0, len(copies[0]), BLOCK_BYTES):
         blocks = [copy[at : at + BLOCK_BYTES] for copy in copies]
         ((most, count),) = Counter(blocks).most_common(1)
         if count == len(copies):
             continue
         if len(copies) >= 3 and 2 * count > len(copies):
-            wrong = tuple(index for index, block in enumerate(blocks) if block != most)
-            yield Difference(at, most, wrong)
+            right = most
+        elif keep is not None:
+            right = blocks[keep]
         else:
             yield Difference(at, None, ())
+            continue
+        yield Difference(at, right, tuple(n for n, block in enumerate(blocks) if block != right))
 
 
 def patches(found: Sequence[Difference]) -> tuple[Patch, ...]:

@@ -242,6 +242,8 @@ def add_node(
         export_port=export_port,
         rack=rack,
         joined_s=context.wall_s,
+        # Otherwise its legs would be rebuilt elsewhere before it has connected.
+        maintenance=None if known is None else known.maintenance,
     )
     context.records.put(node)
     return node

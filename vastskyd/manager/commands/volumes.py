@@ -303,4 +303,6 @@ def scrub_volume(context: PlanningContext, request: ScrubVolume) -> Job:
             f"volume {volume.name} is being scrubbed",
             hint=f"wait for it to finish: `vastskyctl job wait {volume.scrub.job}`",
         )
-    return begin_scrub(context, volume, attachment, rewrite_parity=request.rewrite_parity)
+    return begin_scrub(
+        context, volume, attachment, rewrite_parity=request.rewrite_parity, keep=request.keep
+    )

@@ -298,6 +298,9 @@ def volume_spec(
             copies=segment.copies,
             cached=is_cached(volume, segment),
             forced=is_forced and segment.parity is not None,
+            keep=next((each for each in segment.in_sync() if each in scrub.keep), None)
+            if scrub and scrub.segment == segment.index
+            else None,
             rewrite_parity=scrub is not None
             and scrub.rewrite_parity
             and segment.parity is not None,

@@ -3,14 +3,14 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from vastskyd.model.ids import JobId
+from vastskyd.model.ids import ExtentId, JobId
 from vastskyd.model.record import PointInTime, Record, SparseRecord
 
 
 class Scrub(SparseRecord):
     """A running scrub. Its results cover the segments before `segment`."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2, "keep": 3, "keep_name": 3}
 
     job: JobId
     epoch: int
@@ -30,6 +30,9 @@ class Scrub(SparseRecord):
     skipped_code: str = ""
     skipped_hint: str = ""
     rewrite_parity: bool = False
+    keep: tuple[ExtentId, ...] = ()
+    """The legs that `keep_name` had at the start. A later one could be a copy of the wrong leg."""
+    keep_name: str = ""
 
 
 class ScrubResult(Record):

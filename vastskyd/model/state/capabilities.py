@@ -239,6 +239,7 @@ class Capability(Enum):
         volumes=lambda volume: volume.origin and (volume.origin.every_s or volume.origin.backup),
         jobs=(JobKind.PROMOTE,),
     )
+    SCRUB_CHOICE = Row("choosing the copy that a scrub keeps", "0.5.0", roles=(Role.HEAD,))
     STORE_OPTIONS = Row("an append-only key, or reclaiming a store's space", "0.5.0", Scope.ALL)
     BUCKET_HOST_NAMES = Row("a certificate for virtual-hosted buckets", "0.5.0", Scope.ALL)
     RAID456 = Row(

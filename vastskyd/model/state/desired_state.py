@@ -291,6 +291,7 @@ class SegmentSpec(SparseRecord):
         "parity": 2,
         "copies": 2,
         "rewrite_parity": 2,
+        "keep": 3,
         "forced": 2,
         "cached": 2,
     }
@@ -319,6 +320,8 @@ class SegmentSpec(SparseRecord):
     """Restore a failed parity array even if legs of its in-sync set are missing."""
     rewrite_parity: bool = False
     """With `scrub`: recompute the parity of mismatched rows from their data."""
+    keep: ExtentId | None = None
+    """With `scrub`: the leg from which to repair blocks that have no majority."""
     cached: bool = False
     """Its legs may hold unflushed writes, or may have lost some: compare their bitmaps, and drop no
     leg without the manager."""

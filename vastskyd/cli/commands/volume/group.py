@@ -433,12 +433,16 @@ def _confirm_fencing(client: "Client", request: requests.FailoverVolume) -> None
 @volume.command()
 @names_argument
 @option("--rewrite-parity", field=requests.ScrubVolume.rewrite_parity, is_flag=True)
+@option(
+    "--keep", field=requests.ScrubVolume.keep, default="", metavar="NODE", shell_complete=node_names
+)
 @change_options
 @no_wait_option
 @json_option
 def scrub(
     names: tuple[str, ...],
     rewrite_parity: bool,
+    keep: str,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
@@ -452,6 +456,7 @@ def scrub(
     \b
     Examples:
       vastskyctl volume scrub data
+      vastskyctl volume scrub data --keep store1
       vastskyctl volume scrub archive --rewrite-parity
 
     With --json: Job; JobList for several volumes.
@@ -460,7 +465,10 @@ def scrub(
     first, because --rewrite-parity makes the parity match the data even if the data is wrong.
     """
     changes = options.apply_each(
-        {name: requests.ScrubVolume(volume=name, rewrite_parity=rewrite_parity) for name in names}
+        {
+            name: requests.ScrubVolume(volume=name, rewrite_parity=rewrite_parity, keep=keep)
+            for name in names
+        }
     )
     with connect() as client:
         start_jobs(client, changes, as_json=as_json, no_wait=no_wait)

@@ -10,6 +10,7 @@ from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import SERVING, Disk, DiskState, Extent, ExtentState, Severity
 from vastskyd.model.ranges import with_range
 from vastskyd.model.state.reported_state import DiskCondition, DiskStatus, ExtentCondition
+from vastskyd.model.units import format_size
 
 
 def follow_disks(context: PlanningContext) -> None:
@@ -55,6 +56,7 @@ def follow_disks(context: PlanningContext) -> None:
                 follow_report(context, context.records.disks[disk.id])
             _follow_latency(context, context.records.disks[disk.id], status.slow_ms)
             _follow_path(context, context.records.disks[disk.id], status)
+            _follow_size(context, context.records.disks[disk.id], status)
             if status.smart is not None and status.condition is DiskCondition.PRESENT:
                 follow_smart(context, context.records.disks[disk.id], status.smart)
 
@@ -94,6 +96,17 @@ def _follow_latency(context: PlanningContext, disk: Disk, slow_ms: int) -> None:
         context.event(Severity.WARNING, "disk-slow", disk.id, message)
     else:
         context.event(Severity.INFO, "disk-quick", disk.id, f"{disk_name(disk)} is no longer slow")
+
+
+def _follow_size(context: PlanningContext, disk: Disk, status: DiskStatus) -> None:
+    # A disk that was absent during a database rebuild has no area until the rebuild examines it.
+    if 0 < disk.area_end_bytes < status.area_end_bytes:
+        grown = msgspec.structs.replace(
+            disk, size_bytes=status.size_bytes, area_end_bytes=status.area_end_bytes
+        )
+        context.records.put(grown)
+        message = f"{disk_name(disk)} has grown to {format_size(status.size_bytes)}"
+        context.event(Severity.INFO, "disk-grown", disk.id, message)
 
 
 def _follow_path(context: PlanningContext, disk: Disk, status: DiskStatus) -> None:

@@ -10,9 +10,10 @@ import msgspec
 
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
-from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.leg_status import active_legs
 from vastskyd.manager.state.node_status import host_error
+from vastskyd.manager.state.support import check_hosts
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Severity, Volume
@@ -25,6 +26,7 @@ from vastskyd.model.errors import (
     from_code,
 )
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import ScrubState, ScrubStatus, SegmentStatus
 from vastskyd.model.units import format_size
 
@@ -37,7 +39,7 @@ AGAIN_S = 86_400.0
 _DISKS_BUSY = "its disks are busy with rebuilds or other scrubs"
 _ADVICE = (
     "verify the data there with a file system check or application checksums, rewrite what is "
-    "wrong, and scrub again"
+    "wrong, and scrub again; if one copy is known to be right, add `--keep NODE`"
 )
 
 
@@ -50,12 +52,38 @@ def begin_scrub(
     attachment: Attachment,
     *,
     rewrite_parity: bool = False,
+    keep: str = "",
 ) -> Job:
     """Starts a scrub. Only a user may ask for `rewrite_parity`: it makes wrong data look right."""
+    kept = _kept_legs(context, volume, attachment, keep) if keep else ()
     job = context.start_job(JobKind.SCRUB, volume.id, volume.name, total_bytes=_length(volume))
-    scrub = Scrub(job=job.id, epoch=attachment.epoch, rewrite_parity=rewrite_parity)
+    scrub = Scrub(
+        job=job.id, epoch=attachment.epoch, rewrite_parity=rewrite_parity, keep=kept, keep_name=keep
+    )
     _order_scrub(context, volume, scrub)
     return job
+
+
+def _kept_legs(
+    context: PlanningContext, volume: Volume, attachment: Attachment, name: str
+) -> tuple[ExtentId, ...]:
+    """Returns the in-sync legs on the node or disk, at most one of each segment."""
+    records, show = context.records, f"`vastskyctl volume show {volume.name}` lists its legs"
+    if any(segment.parity for segment in volume.segments):
+        raise ConflictError(f"volume {volume.name} has parity, not copies", hint="omit --keep")
+    is_disk = ":" in name or name in records.disks
+    disks = [find_disk(context, name)] if is_disk else records.disks_of(records.node(name).id)
+    there = {extent.id for disk in disks for extent in records.extents_on(disk.id)}
+    found = [there.intersection(segment.in_sync()) for segment in volume.segments]
+    if not any(found):
+        raise ConflictError(f"volume {volume.name} has no in-sync copy on {name}", hint=show)
+    if any(len(legs) > 1 for legs in found):
+        raise ConflictError(
+            f"volume {volume.name} has several copies on {name}",
+            hint=f"name a disk with --keep {name}:PATH; {show}",
+        )
+    check_hosts(context, Capability.SCRUB_CHOICE, [attachment.head])
+    return tuple(extent for legs in found for extent in legs)
 
 
 def _order_scrub(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
@@ -247,7 +275,8 @@ def _report_copies(
     if status.repaired_bytes:
         disks = [context.records.disk_of(extent) for extent in status.wrong]
         on = ", ".join(disk_name(disk) for disk in disks if disk is not None)
-        message = f"{where}: {_repaired(status.repaired_bytes)}; the wrong data was on {on}"
+        repaired = _repaired(volume, status.repaired_bytes)
+        message = f"{where}: {repaired}; the wrong data was on {on}"
         context.event(Severity.WARNING, "scrub-repaired", volume.id, message)
     if status.undecided_bytes:
         before = sum(s.length_bytes for s in volume.segments if s.index < segment.index)
@@ -344,8 +373,8 @@ def _abort(context: PlanningContext, volume: Volume, scrub: Scrub, error: Vastsk
 def _conclusion(volume: Volume, scrub: Scrub) -> str:
     has_parity = any(segment.parity for segment in volume.segments)
     parts = []
-    if scrub.repaired_bytes:
-        parts.append((_rewritten if has_parity else _repaired)(scrub.repaired_bytes))
+    if size_bytes := scrub.repaired_bytes:
+        parts.append(_rewritten(size_bytes) if has_parity else _repaired(volume, size_bytes))
     if scrub.undecided_bytes and has_parity:
         parts.append(_mismatched(volume, scrub.undecided_bytes))
     elif scrub.undecided_bytes:
@@ -358,8 +387,11 @@ def _conclusion(volume: Volume, scrub: Scrub) -> str:
     return "; ".join(parts)
 
 
-def _repaired(size_bytes: int) -> str:
-    return f"{format_size(size_bytes)} differed and were repaired from the majority"
+def _repaired(volume: Volume, size_bytes: int) -> str:
+    source = "the majority"
+    if volume.scrub is not None and volume.scrub.keep:
+        source = f"{source} or " * (volume.copies > 2) + f"the copy on {volume.scrub.keep_name}"
+    return f"{format_size(size_bytes)} differed and were repaired from {source}"
 
 
 def _undecided(size_bytes: int) -> str:

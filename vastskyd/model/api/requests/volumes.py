@@ -404,11 +404,14 @@ class FailoverVolume(JobRequest):
 class ScrubVolume(JobRequest):
     """Verifies a volume's copies or parity. Copies that differ are repaired from the majority."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2, "keep": 3}
 
     volume: str
     rewrite_parity: bool = False
     """Recompute parity that does not match the data. The data stays as it is."""
+    keep: str = ""
+    """Where copies differ without a majority, overwrite the others with the copy on this node, or
+    on this disk (NODE:PATH or id). This cannot be undone."""
 
 
 class DetachVolume(JobRequest):
