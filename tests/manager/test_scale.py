@@ -83,6 +83,34 @@ def test_a_large_cluster_is_little_more_work_than_a_small_one(
     assert each <= each_most, f"{each:.0f} steps for each, {large} and not {small}"
 
 
+@pytest.mark.long
+def test_queries_of_drivers_do_not_depend_on_the_number_of_volumes(tmp_path: Path) -> None:
+    async def measured(volumes: int) -> list[int]:
+        store = SqliteStore(tmp_path / f"{volumes}.db")
+        fill(store, volumes, SMALL)
+        bench, counts = Bench(SMALL, store), []
+        await bench.connect()
+        await bench.ask(requests.SetLabels(volume="v98", add=("vm=17",), remove=()))
+        await bench.settle()
+        for request in (
+            requests.ListVolumes(volume="v98"),
+            requests.ListVolumes(labels=("vm",)),
+            requests.ListVolumes(snapshot="monday"),
+            requests.ListNodes(node="n1"),
+            requests.ShowStatus(brief=True),
+            requests.ExplainPlacement(size_bytes=LENGTH_BYTES),
+        ):
+            await bench.ask(request)  # fills the cache of free space
+            with Instructions() as executed:
+                await bench.ask(request)
+            counts.append(executed.count)
+        store.close()
+        return counts
+
+    small, large = asyncio.run(measured(100)), asyncio.run(measured(10_000))
+    assert all(more < 2 * fewer for fewer, more in zip(small, large, strict=True)), (small, large)
+
+
 def test_rebalancing_plans_in_bounded_rounds_and_not_for_each_report(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

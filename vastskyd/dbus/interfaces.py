@@ -554,6 +554,7 @@ VOLUME = Interface(
         Property("ToleratedFailures", "tolerated_failures"),
         Property("ClonePending", "clone_pending"),
         Property("CloneObstacle", "clone_obstacle"),
+        Property("Deleting", "deleting"),
     ),
 )  # fmt: skip
 

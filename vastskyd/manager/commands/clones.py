@@ -51,6 +51,7 @@ _FIRST_EPOCH = 1
 _EXACT_FROM_SHARE = 8
 # Thin metadata cannot be added later, and merged ranges may be much larger than the used space.
 _METADATA_SHARE = 64
+_OVERRIDES = ("shared", "disk_class", "local_copy", "cache")
 
 
 def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
@@ -112,10 +113,12 @@ def _with_options(
     if for_guest and not source.for_guest:
         check_guest_sectors(context, source)
     labels = changed_labels((), request.labels)
+    near = context.records.node(request.near).id if request.near else None
+    given = {k: value for k, value in values_of(request, _OVERRIDES).items() if value is not None}
     clone = msgspec.structs.replace(
-        clone, size_bytes=size_bytes, labels=labels, for_guest=for_guest
+        clone, size_bytes=size_bytes, labels=labels, for_guest=for_guest, home=near, **given
     )
-    check_volume(context, clone, ("layout",))
+    check_volume(context, clone, ("layout", *given))
     return clone
 
 

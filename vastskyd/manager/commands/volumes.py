@@ -11,10 +11,10 @@ from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.settings import check_volume
 from vastskyd.manager.commands.transports import check_head
 from vastskyd.manager.commands.uses import add_user, move_head, not_shared, remove_users
+from vastskyd.manager.rules import deletion
 from vastskyd.manager.rules.attachment.attach import attach_on, detach, is_interrupted, next_standby
 from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
-from vastskyd.manager.rules.deletion import check_deletion, check_no_clones, delete_detached
 from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import PlanningContext, placement_policy
@@ -120,7 +120,7 @@ def _requested_volume(context: PlanningContext, request: CreateVolume) -> Volume
 def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
     """Deletes a detached volume and returns the completed job."""
     volume = context.records.volume(request.volume)
-    check_deletion(context, volume)
+    deletion.check_deletion(context, volume)
     attachment = volume.user_attachment()
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         raise BusyError(
@@ -131,10 +131,14 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
             " it",
         )
     check_detached(volume)
-    check_no_clones(context, volume)
-    delete_detached(context, volume)
-    share = " with its share" if volume.serving and volume.serving.share else ""
-    outcome = f"volume {volume.name} deleted{share}; its extents are being wiped"
+    if request.when_unused and deletion.is_needed(volume):
+        check_cluster(context, Capability.DEFERRED_DELETION)
+        outcome = deletion.defer_deletion(context, volume)
+    else:
+        deletion.check_no_clones(context, volume)
+        deletion.delete_detached(context, volume)
+        share = " with its share" if volume.serving and volume.serving.share else ""
+        outcome = f"volume {volume.name} deleted{share}; its extents are being wiped"
     return context.instant_job(JobKind.DELETE, volume.id, volume.name, outcome)
 
 

@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from operator import itemgetter
 
+from msgspec.structs import replace
+
 from vastskyd.manager.derived.colocation import colocation_notes
 from vastskyd.manager.derived.desired_state import (
     candidate_message,
@@ -85,6 +87,8 @@ from vastskyd.model.state.reported_state import CandidateStatus
 from vastskyd.model.units import align_up, format_size
 
 _EVENTS_MAX = 1000
+# Counting the segments that disks share reads all extents, and hardly changes what fits.
+_COMPARED_EXTENTS_MAX = 1000
 
 
 def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
@@ -411,6 +415,8 @@ def explain_placement(context: PlanningContext, request: ExplainPlacement) -> Pl
     check_class(context, request.disk_class)
     spaces = {space.disk: space for space in context.free_spaces()}
     policy = placement_policy(context, copies, layout, request.disk_class)
+    if len(context.records.extents) > _COMPARED_EXTENTS_MAX:
+        policy = replace(policy, partners=None)
     found = explain_volume(request.size_bytes, policy.in_class(spaces.values()), policy)
     answers = dict.fromkeys(spaces, (0, f"its class is not {request.disk_class}"))
     answers |= {answer.disk: (answer.takes_bytes, answer.reason) for answer in found.disks}

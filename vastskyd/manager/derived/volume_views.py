@@ -19,7 +19,7 @@ from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.uses import live_uses
 from vastskyd.model.api.paging import later_keys, page_in_order
-from vastskyd.model.api.requests import CountVolumes, ListVolumes, VolumeOrder
+from vastskyd.model.api.requests import PAGE_MAX, CountVolumes, ListVolumes, VolumeOrder
 from vastskyd.model.api.views import (
     LegView,
     SegmentView,
@@ -29,7 +29,7 @@ from vastskyd.model.api.views import (
     VolumeList,
     VolumeView,
 )
-from vastskyd.model.cluster.labels import check_labels, has_labels
+from vastskyd.model.cluster.labels import check_labels
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import (
     AttachmentState,
@@ -75,7 +75,7 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
     if request.head:
         context.records.node(request.head)
     check_labels(request.labels)
-    labels, volumes = set(request.labels), context.records.volumes
+    tagged, volumes = _tagged(context, request), context.records.volumes
     part = request.match.casefold()
     unwell = _unwell(context) if request.unwell else None
     scheduled = context.records.indexes.scheduled
@@ -93,10 +93,16 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
             and (backed_up is None or volume in backed_up)
             and (unwell is None or volume in unwell)
             and (not by_attachment or (volume in attached) != request.detached)
-            and (not labels or has_labels(volumes[volume].labels, labels))
+            and (not tagged or all(volume in each for each in tagged))
         )
 
     return is_wanted
+
+
+def _tagged(context: PlanningContext, request: ListVolumes) -> list[frozenset[VolumeId]]:
+    """Returns the volumes with each requested label or snapshot, the smallest set first."""
+    tags = {*request.labels, f"@{request.snapshot}"} - {"@"}
+    return sorted((context.records.indexes.tagged.get(tag, frozenset()) for tag in tags), key=len)
 
 
 def _in_order(
@@ -116,7 +122,11 @@ def _in_order(
                     yield f"{_FIRST} {name}", volume
             after = ""
         start = f"{_OTHERS} "
-    for name in later_keys(records.indexes.names(), after):
+    if (tagged := _tagged(context, request)) and len(tagged[0]) <= PAGE_MAX:
+        names = sorted(records.volumes[volume].name for volume in tagged[0])
+    else:
+        names = records.indexes.names()
+    for name in later_keys(names, after):
         volume = named[name]
         if volume not in first and is_wanted(name, volume):
             yield start + name, volume

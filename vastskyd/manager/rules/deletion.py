@@ -1,5 +1,7 @@
 """Deletes the records of detached volumes."""
 
+import msgspec
+
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.cluster.records import Severity, Volume
@@ -21,6 +23,27 @@ def delete_detached(context: PlanningContext, volume: Volume) -> None:
     ):
         context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))
     context.event(Severity.INFO, "volume-deleted", volume.id, f"volume {volume.name} is deleted")
+
+
+def is_needed(volume: Volume) -> bool:
+    """Returns whether the volume has snapshots, or clones that are being copied."""
+    return volume.pool is not None and bool(volume.pool.snapshots or volume.pool.clones)
+
+
+def defer_deletion(context: PlanningContext, volume: Volume) -> str:
+    """Frees the volume's name, removes its services and schedules, and returns a message. A rule
+    deletes it when it is no longer needed."""
+    name = f"deleted-{volume.id}"
+    while context.records.indexes.named.get(name, volume.id) != volume.id:
+        name = f"deleted-{context.new_token(len(volume.id))}"
+    message = f"volume {volume.name} remains as {name} while snapshots or clones need it"
+    if not volume.deleting:
+        for extension in context.extensions:
+            extension.on_deleted(context, volume)
+        stopped = msgspec.structs.replace(volume, serving=None, schedule=None, backups=())
+        context.records.put(msgspec.structs.replace(stopped, name=name, deleting=True))
+        context.event(Severity.INFO, "volume-renamed", volume.id, message)
+    return message
 
 
 def check_deletion(context: PlanningContext, volume: Volume) -> None:

@@ -1,7 +1,12 @@
 """Finds the sources of clones that are still being copied, and their state."""
 
 from vastskyd.manager.state.context import PlanningContext, segment_name
-from vastskyd.manager.state.leg_status import is_readable, required_segments, volume_status
+from vastskyd.manager.state.leg_status import (
+    is_readable,
+    is_ready,
+    required_segments,
+    volume_status,
+)
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.jobs import JobKind
@@ -57,6 +62,13 @@ def is_pending(context: PlanningContext, volume: Volume) -> bool:
         return False
     devices = {each.device for each in source.pool.clones if each.clone == volume.id}
     return any(step.number in devices for step in source.pool.steps)
+
+
+def is_mapped(context: PlanningContext, clone: Volume) -> bool:
+    """Returns whether the source's head provides the clone's extents. Only that proves that a thin
+    clone is large enough: its snapshot is created in any case."""
+    legs = (leg for each in clone.segments for leg in each.legs if is_on_source(context, leg))
+    return all(is_ready(context, leg.extent) for leg in legs)
 
 
 def source_error(context: PlanningContext, clone: Volume) -> VastskyError | None:

@@ -93,13 +93,15 @@ class ClusterState:
         return node
 
     def volume(self, name_or_id: str) -> Volume:
-        found = self.volumes.get(VolumeId(name_or_id)) or self.volume_named(name_or_id)
-        if found is None:
+        if (found := self.find_volume(name_or_id)) is None:
             raise NotFoundError(
                 f"there is no volume {name_or_id}",
                 hint="`vastskyctl volume list` shows the cluster's volumes",
             )
         return found
+
+    def find_volume(self, name_or_id: str) -> Volume | None:
+        return self.volumes.get(VolumeId(name_or_id)) or self.volume_named(name_or_id)
 
     def volume_named(self, name: str) -> Volume | None:
         volume = self.indexes.named.get(name)

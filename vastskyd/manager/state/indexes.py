@@ -2,10 +2,12 @@
 
 from bisect import bisect_left, insort
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from copy import copy
 from typing import TypeVar
 
 from vastskyd.manager.state.layered_table import LayeredTable
+from vastskyd.model.cluster.labels import selectors
 from vastskyd.model.cluster.records import Disk, DiskState, Extent, ExtentState, Layout, Volume
 from vastskyd.model.id_numbers import number_of
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
@@ -13,6 +15,8 @@ from vastskyd.model.record import Record
 
 K = TypeVar("K")
 T = TypeVar("T")
+
+_GROUPS = ("attached_on", "standby_for", "used_on", "store_parts")
 
 
 class Indexes:
@@ -27,6 +31,7 @@ class Indexes:
     `used_on` holds the shared volumes that each host uses.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class.
+    `tagged` holds the volumes by label, by label key, and by `@NAME` of each manual snapshot.
     `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
     """
@@ -40,6 +45,7 @@ class Indexes:
         self.standby_for: dict[NodeId, frozenset[VolumeId]] = {}
         self.used_on: dict[NodeId, frozenset[VolumeId]] = {}
         self.store_parts: dict[VolumeId, frozenset[VolumeId]] = {}
+        self.tagged: dict[str, frozenset[VolumeId]] = {}
         self.single = 0
         self.shapes: Counter[tuple[Layout, int]] = Counter()
         self.volume_bytes = 0
@@ -77,11 +83,12 @@ class Indexes:
         scheduled, auto_legs, outside_class = set(), set(), set()
         standby_for: dict[NodeId, set[VolumeId]] = defaultdict(set)
         used_on: dict[NodeId, set[VolumeId]] = defaultdict(set)
+        tagged: dict[str, set[VolumeId]] = defaultdict(set)
         for volume in volumes:
+            for tag in _tags(volume) if volume.labels or volume.pool else ():
+                tagged[tag].add(volume.id)
             for use in volume.uses:
                 used_on[use.node].add(volume.id)
-            if volume.copies == 1:
-                made.single += 1
             made._count(volume, 1)
             for head in volume.standby:
                 standby_for[head].add(volume.id)
@@ -92,7 +99,7 @@ class Indexes:
             if volume.outside_class:
                 outside_class.add(volume.id)
             if volume.serving is not None:
-                made._follow_store(None, volume)
+                _regroup(made.store_parts, _stores, None, volume)
             made.named[volume.name] = volume.id
             if volume.attachment is not None:
                 attached_on[volume.attachment.head].add(volume.id)
@@ -102,6 +109,7 @@ class Indexes:
         made.attached_on = {head: frozenset(found) for head, found in attached_on.items()}
         made.standby_for = {head: frozenset(found) for head, found in standby_for.items()}
         made.used_on = {node: frozenset(found) for node, found in used_on.items()}
+        made.tagged = {tag: frozenset(found) for tag, found in tagged.items()}
         made.in_work = frozenset(in_work)
         made.online = frozenset(online)
         made.scheduled = frozenset(scheduled)
@@ -111,32 +119,18 @@ class Indexes:
 
     def copy(self) -> "Indexes":
         """Returns a copy that can be changed with `follow`."""
-        made = Indexes()
-        made.on_disk = dict(self.on_disk)
-        made.used_bytes = dict(self.used_bytes)
-        made.in_work = self.in_work
-        made.disks_of = dict(self.disks_of)
-        made.attached_on = dict(self.attached_on)
-        made.standby_for = dict(self.standby_for)
-        made.used_on = dict(self.used_on)
-        made.store_parts = self.store_parts
-        made.single = self.single
-        made.shapes = self.shapes.copy()
-        made.volume_bytes = self.volume_bytes
-        made.named = LayeredTable(self.named)
-        made._names = self._names
-        made._numbers = self._numbers
-        made.online = self.online
-        made.scheduled = self.scheduled
-        made.auto_legs = self.auto_legs
-        made.outside_class = self.outside_class
-        made.deletions = self.deletions
+        made = copy(self)
+        for name in ("on_disk", "used_bytes", "disks_of", "shapes", *_GROUPS):
+            setattr(made, name, getattr(self, name).copy())
+        made.named, made.tagged = LayeredTable(self.named), LayeredTable(self.tagged)
         return made
 
     def mark_committed(self) -> None:
         """Merges the changes of a copy. The indexes that it was copied from become invalid."""
         if isinstance(self.named, LayeredTable):
             self.named = self.named.merge()
+        if isinstance(self.tagged, LayeredTable):
+            self.tagged = self.tagged.merge()
 
     def names(self) -> list[str]:
         """Returns the names of all volumes in order."""
@@ -161,67 +155,35 @@ class Indexes:
         match old or new:
             case Extent() as extent:
                 self._follow_extent(extent, new)
-            case Disk():
+            case Disk() as disk:
                 _move(self.disks_of, _disk_at(old), _disk_at(new))
-                self._follow_state(old, new)
+                is_online = isinstance(new, Disk) and new.state is DiskState.ONLINE
+                self.online = _with(self.online, disk.id, is_online)
             case Volume() as volume:
-                if (isinstance(new, Volume) and new.auto_legs) != (volume.id in self.auto_legs):
-                    self.auto_legs ^= {volume.id}
-                is_outside = isinstance(new, Volume) and new.outside_class
-                if is_outside != (volume.id in self.outside_class):
-                    self.outside_class ^= {volume.id}
-                _move(self.attached_on, _volume_at(old), _volume_at(new))
-                self._follow_name(old, new)
-                self._follow_schedule(old, new)
-                self._follow_standby(old, new)
-                self._follow_uses(old, new)
-                self._follow_store(old, new)
-                self.single += _is_single(new) - _is_single(old)
-                self._count(new, 1)
-                self._count(old, -1)
+                before, after = (each if isinstance(each, Volume) else None for each in (old, new))
+                self._follow_volume(volume.id, before, after)
 
-    def _count(self, volume: Record | None, sign: int) -> None:
-        if isinstance(volume, Volume):
+    def _follow_volume(self, key: VolumeId, old: Volume | None, new: Volume | None) -> None:
+        self.auto_legs = _with(self.auto_legs, key, new and new.auto_legs)
+        self.outside_class = _with(self.outside_class, key, new and new.outside_class)
+        self.scheduled = _with(self.scheduled, key, new and new.is_scheduled)
+        _move(self.attached_on, _volume_at(old), _volume_at(new))
+        _regroup(self.standby_for, lambda each: each.standby, old, new)
+        _regroup(self.used_on, lambda each: (use.node for use in each.uses), old, new)
+        _regroup(self.tagged, _tags, old, new)
+        _regroup(self.store_parts, _stores, old, new)
+        self._follow_name(old, new)
+        self._count(new, 1)
+        self._count(old, -1)
+
+    def _count(self, volume: Volume | None, sign: int) -> None:
+        if volume is not None:
+            self.single += sign * (volume.copies == 1)
             self.volume_bytes += sign * volume.usable_bytes
             shape = volume.layout, volume.copies
             self.shapes[shape] += sign
             if not self.shapes[shape]:
                 del self.shapes[shape]
-
-    def _follow_state(self, old: Record | None, new: Record | None) -> None:
-        for disk in (old, new):
-            is_online = disk is new and isinstance(disk, Disk) and disk.state is DiskState.ONLINE
-            if isinstance(disk, Disk) and is_online != (disk.id in self.online):
-                self.online ^= {disk.id}
-
-    def _follow_schedule(self, old: Record | None, new: Record | None) -> None:
-        for volume in (old, new):
-            if isinstance(volume, Volume):
-                has_one = volume is new and volume.is_scheduled
-                if has_one != (volume.id in self.scheduled):
-                    self.scheduled ^= {volume.id}
-
-    def _follow_standby(self, old: Record | None, new: Record | None) -> None:
-        before = {(head, old.id) for head in old.standby} if isinstance(old, Volume) else set()
-        after = {(head, new.id) for head in new.standby} if isinstance(new, Volume) else set()
-        for gone in before - after:
-            _move(self.standby_for, gone, None)
-        for added in after - before:
-            _move(self.standby_for, None, added)
-
-    def _follow_uses(self, old: Record | None, new: Record | None) -> None:
-        before = {(use.node, old.id) for use in old.uses} if isinstance(old, Volume) else set()
-        after = {(use.node, new.id) for use in new.uses} if isinstance(new, Volume) else set()
-        for gone in before - after:
-            _move(self.used_on, gone, None)
-        for added in after - before:
-            _move(self.used_on, None, added)
-
-    def _follow_store(self, old: Record | None, new: Record | None) -> None:
-        if (before := _part_at(old)) != (after := _part_at(new)):
-            parts = dict(self.store_parts)
-            _move(parts, before, after)
-            self.store_parts = {store: volumes for store, volumes in parts.items() if volumes}
 
     def _follow_name(self, old: Record | None, new: Record | None) -> None:
         before = old.name if isinstance(old, Volume) else None
@@ -261,8 +223,13 @@ class Indexes:
             self.in_work -= {extent.id}
 
 
-def _is_single(record: Record | None) -> bool:
-    return isinstance(record, Volume) and record.copies == 1
+def _with(members: frozenset[T], member: T, is_wanted: object) -> frozenset[T]:
+    return members if bool(is_wanted) == (member in members) else members ^ {member}
+
+
+def _tags(volume: Volume) -> set[str]:
+    snapshots = () if volume.pool is None else volume.pool.snapshots
+    return selectors(volume.labels) | {f"@{each.name}" for each in snapshots if not each.automatic}
 
 
 def _disk_at(record: Record | None) -> tuple[NodeId, DiskId] | None:
@@ -275,10 +242,22 @@ def _volume_at(record: Record | None) -> tuple[NodeId, VolumeId] | None:
     return record.attachment.head, record.id
 
 
-def _part_at(record: Record | None) -> tuple[VolumeId, VolumeId] | None:
-    if not isinstance(record, Volume) or record.serving is None or record.serving.store is None:
-        return None
-    return record.serving.store.store, record.id
+def _stores(volume: Volume) -> tuple[VolumeId, ...]:
+    return (volume.serving.store.store,) if volume.serving and volume.serving.store else ()
+
+
+def _regroup(
+    index: dict[K, frozenset[VolumeId]],
+    keys_of: Callable[[Volume], Iterable[K]],
+    old: Volume | None,
+    new: Volume | None,
+) -> None:
+    """Updates an index in which a volume can have several keys. Unused keys are removed."""
+    before, after = ({(key, v.id) for key in keys_of(v)} if v else set() for v in (old, new))
+    for key, volume in before ^ after:
+        index[key] = index.get(key, frozenset()) ^ {volume}
+        if not index[key]:
+            del index[key]
 
 
 def _move(index: dict[K, frozenset[T]], old: tuple[K, T] | None, new: tuple[K, T] | None) -> None:

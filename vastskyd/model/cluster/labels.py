@@ -53,10 +53,6 @@ def changed_labels(
     return changed
 
 
-def has_labels(labels: tuple[str, ...], wanted: Iterable[str]) -> bool:
-    """Returns whether all wanted labels are there. A key alone matches any value.
-
-    >>> has_labels(("vm=17",), ["vm"]), has_labels(("vm=17",), ["vm", "vm=1"])
-    (True, False)
-    """
-    return {*labels, *map(_key, labels)}.issuperset(wanted)
+def selectors(labels: tuple[str, ...]) -> set[str]:
+    """Returns the texts that match one of the labels."""
+    return {*labels, *map(_key, labels)}

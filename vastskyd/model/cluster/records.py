@@ -478,6 +478,7 @@ VOLUME_FIELDS: Final = {
     "last_use": VolumeField(level=2, stored=True),
     "move_to": VolumeField(level=2),
     "moved_from": VolumeField(level=2),
+    "deleting": VolumeField(level=3, stored=True, shown=True),
 }
 
 
@@ -573,6 +574,8 @@ class Volume(SparseRecord):
     """The target of a hand-over that has not begun."""
     moved_from: NodeId | None = None
     """During a hand-over: the head to return to if the next one fails."""
+    deleting: bool = False
+    """It was deleted, and remains only for its snapshots and clones."""
 
     @property
     def header_bytes(self) -> int:

@@ -242,6 +242,13 @@ class Capability(Enum):
     SCRUB_CHOICE = Row("choosing the copy that a scrub keeps", "0.5.0", roles=(Role.HEAD,))
     STORE_OPTIONS = Row("an append-only key, or reclaiming a store's space", "0.5.0", Scope.ALL)
     BUCKET_HOST_NAMES = Row("a certificate for virtual-hosted buckets", "0.5.0", Scope.ALL)
+    DEFERRED_DELETION = Row(
+        "deleting a volume when it is unused",
+        "0.5.0",
+        Scope.MANAGERS,
+        roles=(Role.MANAGER,),
+        volumes=lambda volume: volume.deleting,
+    )
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),

@@ -15,6 +15,7 @@ from vastskyd.cli.commands.volume.arguments import (
     split_name,
     this_head,
 )
+from vastskyd.cli.completion import class_names, node_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import job_error, report_end, start_job, wait_visibly
 from vastskyd.cli.options import (
@@ -55,6 +56,11 @@ def _size(ctx: click.Context, param: click.Parameter, value: str | None) -> int:
         default_text="same as the source")  # fmt: skip
 @option("--for-guest", field=requests.CloneVolume.for_guest, is_flag=True)
 @option("--label", "labels", field=requests.CloneVolume.labels, multiple=True, metavar="LABEL")
+@option("--shared/--no-shared", field=requests.CloneVolume.shared, default=None)
+@option("--class", "disk_class", field=requests.CloneVolume.disk_class, metavar="CLASS",
+        default_text="same as the source", shell_complete=class_names)  # fmt: skip
+@option("--near", field=requests.CloneVolume.near, default="", metavar="NODE",
+        shell_complete=node_names)  # fmt: skip
 @attach_option
 @option("--wait", is_flag=True, help="Wait until the background copy has finished.")
 @option("--no-wait", is_flag=True,
@@ -68,6 +74,9 @@ def clone(
     size: int,
     for_guest: bool,
     labels: tuple[str, ...],
+    shared: bool | None,
+    disk_class: str | None,
+    near: str,
     attach: str | None,
     wait: bool,
     no_wait: bool,
@@ -105,6 +114,9 @@ def clone(
         size_bytes=size,
         for_guest=for_guest,
         labels=labels,
+        shared=shared,
+        disk_class=disk_class,
+        near=near,
     )
     with connect() as client:
         head = this_head(client) if attach == HERE else attach

@@ -19,6 +19,7 @@ from vastskyd.cli.options import (
     change_options,
     json_option,
     no_wait_option,
+    option,
     yes_option,
 )
 from vastskyd.cli.output.text import print_json, require_terminal, say
@@ -31,13 +32,12 @@ if TYPE_CHECKING:
 
 @click.command()
 @any_names_argument
+@option("--when-unused", field=requests.DeleteVolume.when_unused, is_flag=True)
 @yes_option
 @change_options
 @no_wait_option
 @json_option
-def delete(
-    names: tuple[str, ...], yes: bool, options: RequestOptions, no_wait: bool, as_json: bool
-) -> None:
+def delete(names: tuple[str, ...], options: RequestOptions, **flags: bool) -> None:
     """Delete volumes, including their data and snapshots.
 
     The volumes must be detached. NAME@SNAPSHOT deletes only that snapshot.
@@ -49,14 +49,22 @@ def delete(
 
     With --json: Job; JobList for several volumes; Done for snapshots only.
     """
-    delete_all(names, options, yes=yes, no_wait=no_wait, as_json=as_json)
+    delete_all(names, options, **flags)
 
 
 def delete_all(
-    names: tuple[str, ...], options: RequestOptions, *, yes: bool, no_wait: bool, as_json: bool
+    names: tuple[str, ...],
+    options: RequestOptions,
+    *,
+    yes: bool,
+    no_wait: bool,
+    as_json: bool,
+    when_unused: bool = False,
 ) -> None:
     """Deletes volumes and snapshots. Asks for confirmation after validating the requests."""
-    changes: Changes = options.apply_each({name: _request(name) for name in names})
+    changes: Changes = options.apply_each(
+        {name: _request(name, when_unused=when_unused) for name in names}
+    )
     confirmed = yes or options.dry_run
     if not confirmed:
         require_terminal()
@@ -77,11 +85,11 @@ def delete_all(
         print_json(requests.Done())
 
 
-def _request(name: str) -> requests.ChangeRequest:
+def _request(name: str, *, when_unused: bool) -> requests.ChangeRequest:
     volume, snapshot = split_name(name)
     if snapshot:
         return requests.DeleteSnapshot(volume=volume, snapshot=snapshot)
-    return requests.DeleteVolume(volume=volume)
+    return requests.DeleteVolume(volume=volume, when_unused=when_unused)
 
 
 def _delete_snapshots(
@@ -108,7 +116,7 @@ def _describe(client: "Client", name: str, request: requests.ChangeRequest) -> s
     view = ask_volume(client, name)
     check_request(client, request)
     parts = [f"its {view.service.kind} service"] if view.service else []
-    if count := len(view.snapshots):
+    if (count := len(view.snapshots)) and not getattr(request, "when_unused", False):
         parts.append(f"{count} snapshot{'s' * (count > 1)}")
     return f"{name} (with {' and '.join(parts)})" if parts else name
 

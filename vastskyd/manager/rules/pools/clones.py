@@ -6,6 +6,7 @@ from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes
 from vastskyd.manager.rules.pools.thin_pools import with_step, without_device
 from vastskyd.manager.state.absences import awaits_storage_host
+from vastskyd.manager.state.clones import is_mapped
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import PoolSpace, allocated
@@ -96,6 +97,8 @@ def follow_clones(context: PlanningContext) -> None:
     """Extends thin clones that are too small, and deletes the thin devices on which no clone has an
     extent any more."""
     for volume in context.volumes():
+        if volume.home and not volume.local_copy:
+            _forget_near(context, volume)
         for source in () if volume.pool is None else volume.pool.clones:
             _follow_overflow(context, context.records.volumes[volume.id], source)
             current = context.records.volumes[volume.id]
@@ -103,6 +106,12 @@ def follow_clones(context: PlanningContext) -> None:
             if current.pool is not None and not is_used:
                 pool = _without_source(current.pool, source.device)
                 context.records.put(msgspec.structs.replace(current, pool=pool))
+
+
+def _forget_near(context: PlanningContext, clone: Volume) -> None:
+    """A clone has its preferred node as `home` for as long as it may be extended."""
+    if (current := context.records.volumes.get(clone.id)) and is_mapped(context, current):
+        context.records.put(msgspec.structs.replace(current, home=None))
 
 
 def _without_source(pool: Pool, device: int) -> Pool:

@@ -48,6 +48,7 @@ class ListVolumes(Paged):
         "descending": 2,
         "with_backups": 2,
         "labels": 2,
+        "snapshot": 3,
     }
 
     volume: str = ""
@@ -74,6 +75,8 @@ class ListVolumes(Paged):
     """List only volumes that have a backup schedule or result."""
     labels: tuple[str, ...] = ()
     """List only volumes with this label: `KEY=VALUE`, or `KEY` for any value. All must match."""
+    snapshot: str = ""
+    """List only volumes that have a snapshot with this name, other than a scheduled one."""
 
 
 class CountVolumes(UserRequest):
@@ -252,7 +255,10 @@ class DetachSnapshot(JobRequest):
 class CloneVolume(JobRequest):
     """Clones a volume or snapshot. The job completes when the clone is independent of it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"size_bytes": 2, "labels": 2, "for_guest": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        **dict.fromkeys(("size_bytes", "labels", "for_guest"), 2),
+        **dict.fromkeys(("shared", "disk_class", "local_copy", "cache", "near"), 3),
+    }
 
     volume: str
     name: str
@@ -269,6 +275,16 @@ class CloneVolume(JobRequest):
     """A label for the clone: `KEY` or `KEY=VALUE`. It does not inherit its source's labels."""
     for_guest: bool = False
     """Make the clone the disk of a virtual machine, even if its source is not one."""
+    shared: bool | None = None
+    """Whether several hosts may attach the clone. API: Omit it for the source's setting."""
+    disk_class: str | None = None
+    """The class of the clone's disks; empty for any disk. API: Omit it for the source's class."""
+    local_copy: bool | None = None
+    """Whether the clone keeps a copy on its head. API: Omit it for the source's setting."""
+    cache: CacheMode | None = None
+    """The clone's cache mode. API: Omit it for the source's mode."""
+    near: str = ""
+    """Store one copy on this node, as far as it has space."""
 
 
 class SetSnapshotSchedule(ChangeRequest):
@@ -366,7 +382,12 @@ class SetStandby(ChangeRequest):
 class DeleteVolume(JobRequest):
     """Deletes a detached volume."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"when_unused": 3}
+
     volume: str
+    when_unused: bool = False
+    """Keep the volume's snapshots and unfinished clones. If it has any, it is renamed to
+    `deleted-ID`, and deleted after the last of them."""
 
 
 class AttachVolume(JobRequest):

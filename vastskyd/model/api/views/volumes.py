@@ -216,6 +216,7 @@ class VolumeView(Record):
         "shared": 2,
         "users": 2,
         "origin": 3,
+        "deleting": 3,
     }
 
     id: VolumeId
@@ -318,6 +319,8 @@ class VolumeView(Record):
     """The hosts that have the `device` of a shared volume. Its head need not be one of them."""
     origin: OriginView | None = None
     """Set for a standby volume and an incomplete restore, neither of which can be attached."""
+    deleting: bool = False
+    """Whether the volume was deleted, and remains only for its snapshots and clones."""
 
 
 class ServedAt(Record):

@@ -1,0 +1,80 @@
+"""Deleting a volume after its last snapshot and clone, and the other requests for drivers."""
+
+import pytest
+from msgspec.structs import replace
+
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.pools import attach_idle, attach_thin, overwrite, spacious
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.snapshots import HEAD, OTHER, copied, make
+from tests.sim.fixtures.volumes import SMALL, simulate
+from tests.tiers import long_except
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import CacheMode
+from vastskyd.model.errors import BusyError, ConflictError, VastskyError
+
+DELETE = requests.DeleteVolume(volume="v", when_unused=True)
+
+
+@pytest.mark.parametrize("rebuild", long_except([False, True], False))
+def test_volume_remains_until_its_last_snapshot_and_clone_are_gone(rebuild: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_idle(cluster, size_bytes=SMALL)
+        await overwrite(cluster, 4)
+        await make(cluster)
+        with pytest.raises(BusyError, match="is attached"):
+            await cluster.ask(DELETE)
+        await cluster.detach()
+        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600))
+        old = (await cluster.do(DELETE)).subject
+        await cluster.do(replace(DELETE, volume=old))
+        await cluster.create("other", SMALL)
+        if rebuild:
+            await lose(cluster)
+            await recover(cluster)
+        (view,) = (await cluster.ask(requests.ListVolumes(snapshot="monday"))).volumes
+        assert (view.name, view.deleting, view.snapshot_every_s) == (f"deleted-{old}", True, 0)
+        for refused in (
+            requests.AttachVolume(volume=old, head=HEAD),
+            requests.CreateSnapshot(volume=view.name),
+            requests.RenameVolume(volume=old, name="w"),
+            requests.CloneVolume(volume=old, name="w"),
+        ):
+            with pytest.raises(ConflictError, match="was deleted"):
+                await cluster.ask(refused)
+        job = await cluster.start_job(requests.CloneVolume(volume=old, name="v", snapshot="monday"))
+        await cluster.ask(requests.DeleteSnapshot(volume=old, snapshot="monday"))
+        assert not (await cluster.ask(requests.ListVolumes(snapshot="monday"))).volumes
+        await cluster.attach("v", OTHER)
+        await copied(cluster, job)
+        assert await cluster.find(old) is None
+        await cluster.checker.read_all(OTHER, "v")
+        await cluster.detach()
+        await cluster.do(DELETE)
+        await cluster.delete("other")
+        await cluster.nothing_left()
+
+    simulate(body, spacious)
+
+
+@pytest.mark.parametrize("near", long_except(["s1", "s2", "s3"], "s2"))
+def test_clone_overrides_the_settings_of_its_source(near: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 2)
+        await overwrite(cluster, 4)
+        await cluster.detach()  # so that the clone starts too small, and is extended
+        request = requests.CloneVolume(volume="v", name="w", copies=1, shared=True, near=near)
+        for wrong, why in (
+            (replace(request, near="nowhere"), "no node"),
+            (replace(request, disk_class="tape"), "tape"),
+            (replace(request, cache=CacheMode.WRITE_BACK), "cannot use write-back"),
+        ):
+            with pytest.raises(VastskyError, match=why):
+                await cluster.ask(wrong)
+        await cluster.do(request)
+        view = await cluster.volume("w")
+        assert view.shared
+        assert [leg.node for each in view.segments[:2] for leg in each.legs] == [near, near]
+        assert cluster.state_of("w").home is None
+
+    simulate(body, spacious)

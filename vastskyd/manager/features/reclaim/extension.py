@@ -1,0 +1,56 @@
+"""Deletes volumes after their last snapshot and clone."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from vastskyd.manager.rules.deletion import delete_detached, is_needed
+from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.extension import Extension, Phase
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.errors import ConflictError
+
+
+def _is_unused(volume: Volume) -> bool:
+    return volume.deleting and not is_needed(volume) and volume.user_attachment() is None
+
+
+def delete_unused(context: PlanningContext) -> None:
+    for volume in filter(_is_unused, context.volumes()):
+        delete_detached(context, volume)
+
+
+def _check_request(context: PlanningContext, request: requests.ChangeRequest) -> None:
+    """Limits a deleted volume to the requests that use, protect or delete its remaining data."""
+    match request, context.records.find_volume(getattr(request, "volume", "")):
+        case requests.DeleteVolume() | requests.DeleteSnapshot() | requests.VerifyBackups(), _:
+            pass
+        case requests.AttachVolume(force=True) | requests.DetachVolume() | requests.SetCopies(), _:
+            pass
+        case requests.CloneVolume(snapshot=snapshot), _ if snapshot:
+            pass
+        case _, Volume(deleting=True, name=name):
+            raise ConflictError(
+                f"volume {name} was deleted, and remains only for its snapshots and clones",
+                hint=f"to use a snapshot, clone it: `vastskyctl volume clone {name}@SNAPSHOT NEW`",
+            )
+
+
+def _finish_recovery(records: Transaction) -> Iterator[str]:
+    """Keeps the deleted volumes that may have the only data of a clone or snapshot."""
+    for volume in [each for each in records.volumes.values() if each.deleting]:
+        sources = () if volume.pool is None else volume.pool.clones
+        related = (volume, *(records.volumes.get(each.clone) for each in sources))
+        if not all(each and all(segment.legs for segment in each.segments) for each in related):
+            records.put(replace(volume, deleting=False))
+            yield f"volume {volume.name} is kept, because it or a clone of it was not found in full"
+
+
+RECLAIM = Extension[PlanningContext](
+    rules={Phase.VOLUMES: (delete_unused,)},
+    has_work=lambda _, volume: _is_unused(volume),
+    check_request=_check_request,
+    finish_recovery=_finish_recovery,
+)
