@@ -467,6 +467,8 @@ def test_a_manager_of_the_release_reads_todays_records(
     }
     for job in written["jobs"].values() if version == "0.3.0" else ():
         assert not job.pop("node")  # it is set only for shared volumes, which need newer managers
+    for event in written["events"].values():
+        del event["user"]  # an older manager does not show it, and never rewrites an event
     read = released_program(version, program, cluster_backup(state))
     # A manager that lacks a disk's class takes it from the disk's metadata again.
     dropped = lost([written, written], read)

@@ -18,7 +18,7 @@ BACK, NAME = CacheMode.WRITE_BACK, VOLUMES[0].name
     [
         (
             "volume create new 1G --cache",
-            requests.CreateVolume(name="new", size_bytes=GIB, cache=BACK),
+            requests.CreateVolume(name="new", size_bytes=GIB, copies=0, cache=BACK),
         ),
         (f"volume set {NAME} --cache", requests.SetVolumeCache(volume=NAME, cache=BACK)),
         ("cluster set --default-cache", requests.SetClusterCache(cache=BACK)),

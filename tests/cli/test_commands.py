@@ -90,13 +90,13 @@ def test_json_lists_the_same_disks_as_the_table(run: Run) -> None:
 
 ASKED: list[tuple[list[str], Record]] = [
     (["volume", "create", "data", "1.5T"],
-     requests.CreateVolume(name="data", size_bytes=1536 * GIB)),
+     requests.CreateVolume(name="data", size_bytes=1536 * GIB, copies=0)),
     (["volume", "create", "a", "1G", "--layout", "linear"],
      requests.CreateVolume(name="a", size_bytes=GIB, copies=1, layout=Layout.LINEAR)),
     (["volume", "create", "a", "1G", "--copies", "3"],
      requests.CreateVolume(name="a", size_bytes=GIB, copies=3)),
     (["volume", "create", "a", "1G", "--thin"],
-     requests.CreateVolume(name="a", size_bytes=GIB, thin=True)),
+     requests.CreateVolume(name="a", size_bytes=GIB, copies=0, thin=True)),
     (["volume", "attach", "data", "m1"], requests.AttachVolume(volume="data", head=NodeId("m1"))),
     (["volume", "attach", "data", "m1", "--force"],
      requests.AttachVolume(volume="data", head=NodeId("m1"), force=True)),
@@ -137,7 +137,7 @@ ASKED: list[tuple[list[str], Record]] = [
     (["volume", "set", "data", "--snapshot-every", "1h", "--keep", "12"],
      requests.SetSnapshotSchedule(volume="data", every_s=3600.0, keep=12)),
     (["volume", "create", "data", "10", "G"],
-     requests.CreateVolume(name="data", size_bytes=10 * GIB)),
+     requests.CreateVolume(name="data", size_bytes=10 * GIB, copies=0)),
     (["disk", "list", "--node", "m1"], requests.ListDisks(node="m1")),
     (["volume", "explain", "1G", "--layout", "linear"],
      requests.ExplainPlacement(size_bytes=GIB, copies=1, layout=Layout.LINEAR)),
@@ -178,7 +178,7 @@ DRY_RUNS = [
     ["volume", "failover", "data", "m1"], ["volume", "set", "data", "--standby", "m1"],
     ["disk", "enrol", "/dev/sdb", "--wipe"], ["disk", "retire", "d1"], ["node", "remove", "store2"],
     ["disk", "fail", "d1"], ["node", "fail", "store2"], ["node", "maintain", "store2"],
-    ["node", "resume", "store2"],
+    ["node", "resume", "store2"], ["node", "set", "store2", "--rack", "b"],
     ["volume", "serve", "data", "--stop"], ["volume", "grow", "data", "900G"],
     ["volume", "rename", "data", "new"], ["volume", "snapshot", "data"],
     ["volume", "rollback", "data@monday"], ["volume", "delete", "data@monday"],
@@ -275,7 +275,7 @@ def test_changes_without_a_job_report_success(run: Run, arguments: list[str]) ->
 def test_unsatisfiable_failure_domain_prints_a_note(run: Run, cluster: FakeCluster) -> None:
     done = run("cluster", "set", "--copies-apart", "host")
     assert done.exit_code == 0
-    assert done.stderr == "note: no volume with two copies can be created now: no room\n"
+    assert done.stderr == "note: no volume with the defaults can be created now: no room\n"
     assert not run("cluster", "set", "--copies-apart", "host", "--json").stderr
 
 
@@ -300,7 +300,7 @@ def test_create_can_also_attach(run: Run, cluster: FakeCluster) -> None:
     done = run("volume", "create", "data", "1G", "--attach")
     assert done.exit_code == 0, done.output
     assert [each for each in cluster.wanted if isinstance(each, requests.ChangeRequest)] == [
-        requests.CreateVolume(name="data", size_bytes=GIB),
+        requests.CreateVolume(name="data", size_bytes=GIB, copies=0),
         requests.AttachVolume(volume="data", head=NodeId("m1")),
     ]
     refused = run("volume", "create", "data", "1G", "--attach", "--no-wait")

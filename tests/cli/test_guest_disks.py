@@ -32,7 +32,7 @@ def test_detach_refuses_an_empty_host_and_a_snapshot(
         (
             "create new 528K --for-guest --label a=b --label c",
             requests.CreateVolume(
-                name="new", size_bytes=528 * KIB, for_guest=True, labels=("a=b", "c")
+                name="new", size_bytes=528 * KIB, copies=0, for_guest=True, labels=("a=b", "c")
             ),
         ),
         (

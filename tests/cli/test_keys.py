@@ -71,7 +71,9 @@ def test_load_refuses_without_quoting(
 
 def test_volume_is_created_and_shown_as_encrypted(run: Run, cluster: FakeCluster) -> None:
     run("volume", "create", "new", "1G", "--encrypt")
-    assert requests.CreateVolume(name="new", size_bytes=GIB, encrypt=True) in cluster.wanted
+    assert (
+        requests.CreateVolume(name="new", size_bytes=GIB, copies=0, encrypt=True) in cluster.wanted
+    )
     assert "Encryption" not in run("volume", "show", "data").stdout
     cluster.volumes = (msgspec.structs.replace(VOLUMES[0], key_id=id_of_key(KEY)),)
     assert f"LUKS2, key {id_of_key(KEY)}" in run("volume", "show", "data").stdout

@@ -48,7 +48,7 @@ def words(text: str) -> list[str]:
         (f"change media --no-dns-names --index {DATABASE}",
          requests.SetStore(store="media", dns_names=(), index_url=DATABASE)),
         ("set add media 2 G --weight 20 --no-standby",
-         requests.AddStoreSet(store="media", size_bytes=2 * GIB, weight=20, standby=())),
+         requests.AddStoreSet(store="media", size_bytes=2 * GIB, copies=0, weight=20, standby=())),
         ("reclaim media", requests.SetStore(store="media", reclaim=True)),
         ("set weight media 1 0", requests.SetStoreWeight(store="media", set_id=1, weight=0)),
         ("set rm media 1", requests.RemoveStoreSet(store="media", set_id=1)),

@@ -22,7 +22,7 @@ def parity(cluster: FakeCluster) -> FakeCluster:
 
 
 def created(layout: Layout, **fields: Any) -> Record:
-    return requests.CreateVolume(name="new", size_bytes=GIB, layout=layout, **fields)
+    return requests.CreateVolume(name="new", size_bytes=GIB, copies=0, layout=layout, **fields)
 
 
 def changed(layout: Layout, **fields: Any) -> Record:
@@ -30,7 +30,7 @@ def changed(layout: Layout, **fields: Any) -> Record:
 
 
 def test_options_become_requests(run: Run, parity: FakeCluster) -> None:
-    explained = requests.ExplainPlacement(size_bytes=GIB, layout=Layout.RAID6, legs=6)
+    explained = requests.ExplainPlacement(size_bytes=GIB, copies=0, layout=Layout.RAID6, legs=6)
     for command, request in {
         "create new 1G --layout raid5": created(Layout.RAID5),
         "create new 1G --layout raid6 --legs 10": created(Layout.RAID6, legs=10),

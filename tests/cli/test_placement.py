@@ -12,14 +12,19 @@ from vastskyd.model.record import Record
 from vastskyd.model.units import GIB
 
 NAME = VOLUMES[0].name
-NEW = requests.CreateVolume(name="n", size_bytes=GIB, disk_class="ssd", local_copy=True, near="m1")
+NEW = requests.CreateVolume(
+    name="n", size_bytes=GIB, copies=0, disk_class="ssd", local_copy=True, near="m1"
+)
 
 
 @pytest.mark.parametrize(
     ("command", "wanted"),
     [
         ("volume create n 1G --class ssd --local-copy --near m1", NEW),
-        ("volume explain 1G --class a", requests.ExplainPlacement(size_bytes=GIB, disk_class="a")),
+        (
+            "volume explain 1G --class a",
+            requests.ExplainPlacement(size_bytes=GIB, copies=0, disk_class="a"),
+        ),
         (f"volume set {NAME} --class hdd", requests.SetVolumeClass(volume=NAME, disk_class="hdd")),
         (f"volume set {NAME} --no-class", requests.SetVolumeClass(volume=NAME, disk_class="")),
         (f"volume set {NAME} --local-copy", requests.SetLocalCopy(volume=NAME, local_copy=True)),

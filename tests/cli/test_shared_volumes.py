@@ -25,7 +25,10 @@ def changes(cluster: FakeCluster) -> list[Record]:
 @pytest.mark.parametrize(
     ("command", "wanted"),
     [
-        ("create new 1G --shared", requests.CreateVolume(name="new", size_bytes=GIB, shared=True)),
+        (
+            "create new 1G --shared",
+            requests.CreateVolume(name="new", size_bytes=GIB, copies=0, shared=True),
+        ),
         ("set data --shared", requests.SetShared(volume="data", shared=True)),
         ("set data --no-shared", requests.SetShared(volume="data", shared=False)),
         ("attach data store2 --also", requests.AttachVolume(volume="data", head=OTHER, also=True)),

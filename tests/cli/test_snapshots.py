@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from tests.cli.conftest import Run
+from tests.cli.conftest import CHANGED, Run
 from tests.cli.terminal_fixtures import changes, complete
 from tests.dbus.fake_cluster import SNAPSHOTS, VOLUMES, WITH_SNAPSHOTS, FakeCluster
 from vastskyd.model.api import requests, views
@@ -102,7 +102,7 @@ def test_volumes_and_snapshots_are_deleted_together(run: Run, cluster: FakeClust
     ]
     done = run("volume", "delete", "empty", "data@monday", "--yes", "--json")
     assert len(msgspec.json.decode(done.stdout, type=views.JobList).jobs) == 1
-    assert run("volume", "delete", "data@monday", "--yes", "--json").stdout == "{}\n"
+    assert run("volume", "delete", "data@monday", "--yes", "--json").stdout == CHANGED
 
 
 def test_failed_snapshot_deletion_does_not_stop_the_others(run: Run, cluster: FakeCluster) -> None:

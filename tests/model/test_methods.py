@@ -9,6 +9,7 @@ METHODS_BY_ANSWER = {
     "Done": """
         cancel_job delete_snapshot fail_disk fail_node remove_backup_target remove_node
         rename_volume renew_ca resume_node roll_back_volume serve_mount set_backup_schedule
+        set_cluster_copies
         set_cluster_cache set_cluster_transport set_copies_apart set_disk_class set_for_guest
         set_key set_labels set_local_copy set_shared set_snapshot_schedule set_standby
         set_storage_trust set_volume_cache set_volume_transport stop_serving unshare_volume
@@ -22,7 +23,7 @@ METHODS_BY_ANSWER = {
         detach_volume enrol_disk failover_volume grow_volume maintain_node move_volume rebalance
         remove_share_user remove_store_key remove_store_set restore_backup retire_disk scrub_volume
         set_copies set_layout set_managers set_share set_share_password set_store set_store_spread
-        set_store_weight set_volume_class share_volume verify_backups
+        set_node set_store_weight set_volume_class share_volume verify_backups
         promote_volume update_standby
     """,
     "NodeList": "list_nodes",

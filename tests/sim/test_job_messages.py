@@ -151,6 +151,7 @@ STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.PRUNE, on_target(requests.DeleteBackup(backup="v@a"))),
     (JobKind.MAINTAIN, starting(maintain("s1", empty=True), "s1")),
     (JobKind.MANAGE, starting(set_managers("h1", "h2", "s1"), "h2")),
+    (JobKind.NODE, starting(requests.SetNode(node="h2", rack="b"), "h2")),
 ]
 
 

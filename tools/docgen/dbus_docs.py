@@ -11,6 +11,7 @@ RESULTS = {
     "error": "The name of the error, as in the property Error; empty if the job succeeded.",
     "hint": "What to do about the error, as in the property Hint.",
     "job": "The job's object path; `/` for a dry run.",
+    "serial": "The serial number of the call's message.",
     "message": "A human-readable message, as in the property Message.",
     "next": "The token of the next page; empty after the last one.",
     "object": "The object's path.",

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
 from functools import partial, wraps
+from inspect import getfullargspec
 from typing import Any, TypeVar
 
 import click
@@ -138,7 +139,7 @@ def json_option(command: F) -> F:
         flag("--if-not-exists", callback=_note, help=text)(command)
     if verb in _DELETING:
         flag("--if-exists", callback=_note, help="Skip names that do not exist.")(command)
-        if "yes" not in command.__annotations__:
+        if "yes" not in command.__annotations__ and not getfullargspec(command).varkw:
             flag("-y", "--yes", help="Ignored: this command never asks for confirmation.")(command)
     return flag("--json", "as_json", expose_value=True, help="Print the result as JSON.")(command)
 

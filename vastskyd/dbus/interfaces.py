@@ -154,6 +154,11 @@ MANAGER = Interface(
             raises=(ConflictError,),
         ),
         Method(
+            "SetDefaultCopies", requests.SetClusterCopies,
+            "Sets the number of copies for new volumes, shares and stores that ask for 0 copies.",
+            Action.CHANGE_CLUSTER, raises=(ConflictError,),
+        ),
+        Method(
             "SetManagers", requests.SetManagers,
             "Sets the manager nodes. Three tolerate the loss of one, and five the loss of two.",
             Action.MANAGE_CLUSTER,
@@ -209,6 +214,10 @@ MANAGER = Interface(
             " subscribed, and at most twice a second.",
             (("revision", "x"),),
         ),
+        Signal(
+            "Unchanged", "Reports that the call with this serial number found nothing to change."
+            " Sent only to the caller, before the reply.", (("serial", "u"),),
+        ),
     ),
 )  # fmt: skip
 
@@ -230,6 +239,10 @@ NODE = Interface(
             " Refused if it holds the only copy of a volume, unless force is set.",
             Action.MANAGE_NODES, target=("node",),
             raises=(ConflictError, NotFoundError),
+        ),
+        Method(
+            "Configure", requests.SetNode, "Changes the node's rack or roles.",
+            Action.MANAGE_NODES, target=("node",), raises=(ConflictError, NotFoundError),
         ),
         Method(
             "Resume", requests.ResumeNode, "Ends the node's maintenance.",

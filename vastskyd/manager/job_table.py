@@ -5,6 +5,7 @@ from typing import Final
 
 from vastskyd.manager.commands import jobs
 from vastskyd.manager.commands.managers import cancel_change
+from vastskyd.manager.commands.nodes import follow_node
 from vastskyd.manager.derived import job_progress as progress
 from vastskyd.manager.derived.job_progress import of_volume
 from vastskyd.manager.rules.attachment.states import refuse_detach
@@ -62,6 +63,11 @@ JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
     JobKind.CLONE: JobType(
         of_volume(progress.copy_progress),
         "copying a clone cannot be cancelled; delete the clone instead",
+    ),
+    JobKind.NODE: JobType(
+        lambda _, job: (0, f"waiting for {job.about} to apply its settings"),
+        "a change of a node cannot be cancelled; set the previous rack and roles again",
+        follow_node,
     ),
     JobKind.MAINTAIN: JobType(progress.maintain_progress, jobs.cancel_maintenance),
     JobKind.MANAGE: JobType(lambda context, _: (0, change_progress(context)), cancel_change),

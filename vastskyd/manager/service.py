@@ -60,7 +60,7 @@ from vastskyd.model.metrics import Steps
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
 from vastskyd.model.revisions import first_revision
-from vastskyd.model.state.desired_state import NodeDesiredState
+from vastskyd.model.state.desired_state import NodeDesiredState, NodeSettings
 from vastskyd.peers.store_ca import certify
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
@@ -426,7 +426,7 @@ class Manager:
             if node not in self._unaccepted or node in self._outdated:
                 return None
             revision = self._node_status[node].sent_revision
-            state = self._desired.build(self._context(), self._state.nodes[node])
+            state = self._desired.build(self._context(), known := self._state.nodes[node])
             await asyncio.sleep(0)
         return NodeDesiredState(
             revision=revision,
@@ -434,6 +434,7 @@ class Manager:
             head=state.head,
             backups=state.backups,
             managers=manager_hosts(self._state),
+            settings=NodeSettings(rack=known.rack, roles=known.roles) if known.edited else None,
         )
 
     # --- node status --------------------------------------------------------------------

@@ -11,7 +11,6 @@ from vastskyd import __version__
 from vastskyd.head.gateways import query_gateway
 from vastskyd.head.statistics import read_statistics
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
@@ -92,10 +91,10 @@ class NodeAgent:
         can_manage: Callable[[], bool] = lambda: False,
     ) -> None:
         """`inventory` contains only the host's identity. `changed` is called when the host's view
-        of its devices changes. `managers_told` is called for each desired state, with the leader
-        and, if there are several, all managers."""
+        of its devices changes. `identity_told` is called with the leader and each desired state,
+        and returns whether the running services can apply it."""
         self.changed: Callable[[], None] | None = None
-        self.managers_told: Callable[[NodeId, tuple[ManagerHost, ...]], None] = lambda *_: None
+        self.identity_told: Callable[[NodeId, NodeDesiredState], bool] = lambda *_: True
         self._inventory = inventory
         self._node = inventory.node
         self._managers = managers
@@ -147,8 +146,8 @@ class NodeAgent:
         match request:
             case peer_requests.ApplyDesiredState() if peer in self._managers.hosts:
                 self._managers.follow(peer, request.desired.revision)
-                self.managers_told(peer, request.desired.managers)
-                return self._accept(request.desired)
+                can_apply = self.identity_told(peer, request.desired)
+                return self._accept(request.desired) if can_apply else requests.Done()
             case peer_requests.Introduce() if peer in self._managers.hosts:
                 return await self._introduce()
             case peer_requests.ReadStatistics(volume=volume) if peer in self._managers.hosts:

@@ -12,7 +12,7 @@ from vastskyd.head.service import DEAD_AFTER_S, HeadRole
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.identity import Identity, ManagerHost
+from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.records import Role
@@ -21,6 +21,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
+from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.manager_client import ManagerClient
 from vastskyd.node.managers import Managers, with_managers
@@ -150,7 +151,7 @@ class ClusterNode:
             self.progress,
             can_manage=lambda: ports.members is not None and ports.members.can_start(),
         )
-        self._agent.managers_told = self._managers_told
+        self._agent.identity_told = self._identity_told
         self.identity_changed: Callable[[Identity], None] = lambda _: None
         self._members = ports.members
         self._clock = ports.clock
@@ -245,10 +246,15 @@ class ClusterNode:
                 self.identity.node, self.manager, members, self._peers, self._clock, self.progress
             ).run()
 
-    def _managers_told(self, leader: NodeId, managers: tuple[ManagerHost, ...]) -> None:
-        changed = with_managers(self.identity, leader, managers)
+    def _identity_told(self, leader: NodeId, desired: NodeDesiredState) -> bool:
+        """A new identity restarts the services, and the manager then sends the state again."""
+        changed = managed = with_managers(self.identity, leader, desired.managers)
+        if new := desired.settings:
+            roles = tuple(r for r in Role if r in (managed if r is Role.MANAGER else new).roles)
+            changed = msgspec.structs.replace(managed, rack=new.rack, roles=roles)
         if changed != self.identity:
             self.identity_changed(changed)
+        return changed == managed
 
     def retune(self, policy: Policy, tuning: Tuning) -> None:
         """Applies changed settings without interrupting anything."""

@@ -13,11 +13,13 @@ from vastskyd.cli.job_wait import change_each, start_job
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
+    choice,
     duration_s,
     json_option,
     no_wait_option,
     not_empty,
     option,
+    parse_roles,
 )
 from vastskyd.cli.output.disk import short_name
 from vastskyd.cli.output.node import node_state
@@ -31,6 +33,7 @@ from vastskyd.cli.output.volume import health
 from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.backups import lost_head_note
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
@@ -276,3 +279,30 @@ def fail(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None
     changes = options.apply_each({name: requests.FailNode(node=NodeId(name)) for name in names})
     with connect() as client:
         change_each(client, changes, "fail", "declared lost", as_json=as_json)
+
+
+@node.command("set")
+@click.argument("name", metavar="NODE", callback=not_empty, shell_complete=node_names)
+@option("--rack", field=requests.SetNode.rack, metavar="RACK")
+@option("--role", "roles", field=requests.SetNode.roles, multiple=True, type=choice(Role))
+@change_options
+@no_wait_option
+@json_option
+def set_(
+    name: str, rack: str | None, roles: tuple[str, ...], options: RequestOptions, **output: bool
+) -> None:
+    """Change a node's rack or roles.
+
+    Volumes stay online, and no data is moved. A role that is in use cannot be removed.
+
+    \b
+    Example:
+      vastskyctl node set store3 --rack b --role storage,head
+
+    With --json: Job.
+    """
+    if rack is None and not roles:
+        raise click.UsageError("specify --rack or --role")
+    request = requests.SetNode(node=NodeId(name), rack=rack, roles=parse_roles(roles))
+    with connect() as client:
+        start_job(client, options.apply(request), **output)

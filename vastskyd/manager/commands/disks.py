@@ -18,13 +18,8 @@ def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
     """Starts enrolling the disk and returns the job."""
     node = context.records.node(request.node)
     if Role.STORAGE not in node.roles:
-        raise ConflictError(
-            f"node {node.id} does not have the storage role",
-            hint=(
-                "`vastskyctl node list` shows each node's roles; they are assigned when a host "
-                "joins"
-            ),
-        )
+        hint = f"add it: `vastskyctl node set {node.id} --role storage,head`"
+        raise ConflictError(f"node {node.id} does not have the storage role", hint=hint)
     node_status = context.node_status[node.id]
     if not node_status.online or node_status.report is None:
         raise UnreachableError(f"node {node.id} is unreachable", hint=unreachable_hint(node.id))

@@ -25,7 +25,7 @@ from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import Remembered
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import JobId
-from vastskyd.model.protocol.levels import adapt
+from vastskyd.model.protocol.levels import adapt, with_fixed_copies
 from vastskyd.model.protocol.peer_requests import method_of
 from vastskyd.model.record import Record
 
@@ -34,7 +34,10 @@ REMEMBERED_S = 86_400.0
 _KEY_LENGTH_MAX = 128
 _ASKED_BY_LENGTH_MAX = 128
 # Such a job does no work itself: it waits until the hosts have applied the records.
-_WAITING = (JobKind.SHARE, JobKind.STORE, JobKind.ATTACH, JobKind.SNAPSHOT, JobKind.CHANGE)
+_WAITING = (
+    JobKind.SHARE, JobKind.STORE, JobKind.ATTACH, JobKind.SNAPSHOT, JobKind.CHANGE, JobKind.NODE,
+    JobKind.RELOCATE,
+)  # fmt: skip
 
 
 def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Record:
@@ -107,7 +110,8 @@ def _check_key(request: ChangeRequest) -> None:
 def _digest(request: ChangeRequest) -> str:
     """Returns a digest of the request, excluding its sender. Unused options of later releases do
     not change it, so a request can be retried after an upgrade."""
-    bare = msgspec.structs.replace(request, dry_run=False, idempotency_key="", asked_by="")
+    bare = with_fixed_copies(request)
+    bare = msgspec.structs.replace(bare, dry_run=False, idempotency_key="", asked_by="")
     if isinstance(bare, AddBackupTarget):  # the digest is stored, and would allow guessing them
         secrets = dict.fromkeys(("s3_secret_key", "rest_password", "ssh_key"), "")
         credentials = msgspec.structs.replace(bare.credentials, **secrets)

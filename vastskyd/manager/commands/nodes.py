@@ -1,17 +1,28 @@
 """Executes commands for nodes and for cluster-wide settings."""
 
+import re
+
 import msgspec
 
 from vastskyd.manager.rules.hosts.nodes import remove
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.support import all_managers, check_cluster
-from vastskyd.model.api.requests import RemoveNode, SetCopiesApart, SetStorageTrust
+from vastskyd.model.api.requests import (
+    RemoveNode,
+    SetClusterCopies,
+    SetCopiesApart,
+    SetNode,
+    SetStorageTrust,
+)
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.keys import SECRET_DIGITS
-from vastskyd.model.cluster.records import Role, Severity
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity
+from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import Capability
 
-HEAD_ROLE_HINT = "`vastskyctl node list` shows the roles, which are assigned when a host joins"
+HEAD_ROLE_HINT = "`vastskyctl node list` shows the roles, and `node set` changes them"
 
 
 def set_copies_apart(context: PlanningContext, request: SetCopiesApart) -> None:
@@ -21,6 +32,64 @@ def set_copies_apart(context: PlanningContext, request: SetCopiesApart) -> None:
     context.records.put(msgspec.structs.replace(cluster, copies_apart=request.copies_apart))
     message = f"copies of a volume are kept on different {request.copies_apart}s from now on"
     context.event(Severity.INFO, "copies-apart-set", cluster.id, message)
+
+
+def set_cluster_copies(context: PlanningContext, request: SetClusterCopies) -> None:
+    cluster = context.records.the_cluster()
+    if not 1 <= request.copies <= COPIES_MAX:
+        raise InvalidError(f"a volume has 1 to {COPIES_MAX} copies")
+    if cluster.copies != request.copies:
+        check_cluster(context, Capability.NODE_SETTINGS, "a default number of copies")
+        context.records.put(msgspec.structs.replace(cluster, copies=request.copies))
+        message = f"the default number of copies is {request.copies} from now on"
+        context.event(Severity.INFO, "default-copies-set", cluster.id, message)
+
+
+def set_node(context: PlanningContext, request: SetNode) -> Job:
+    node = context.records.node(request.node)
+    rack, old = node.rack if request.rack is None else request.rack, set(node.roles)
+    new = {*(request.roles or old), *(old & {Role.MANAGER})}
+    if rack != node.rack and not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", rack):
+        raise InvalidError("a rack's name has at most 63 letters, digits and ._-")
+    if Role.MANAGER in new - old:
+        hint = "name all managers: `vastskyctl cluster set --manager NODE`"
+        raise InvalidError(f"{node.id} is not a manager", hint=hint)
+    check_cluster(context, Capability.NODE_SETTINGS, "this", (node.id, *all_managers(context)))
+    for role in sorted(old - new):
+        if hint := _role_obstacle(context, node.id, role):
+            raise ConflictError(f"{node.id} cannot give up the {role} role now", hint=hint)
+    if (rack, new) != (node.rack, old):
+        roles = tuple(role for role in Role if role in new)
+        context.records.put(msgspec.structs.replace(node, rack=rack, roles=roles, edited=True))
+        message = f"node {node.id}: roles: {', '.join(roles)}; rack: {rack or 'none'}"
+        context.event(Severity.INFO, "node-set", node.id, message)
+    return context.start_job(JobKind.NODE, node.id, node.id)
+
+
+def _role_obstacle(context: PlanningContext, node: NodeId, role: Role) -> str:
+    """Returns what to do before the role can go: nothing would maintain its devices."""
+    records, status = context.records, context.node_status[node]
+    if not status.online or status.report is None:
+        return unreachable_hint(node)
+    if role is Role.STORAGE:
+        return "retire its disks: `vastskyctl disk retire DISK`" if records.disks_of(node) else ""
+    for each in records.volumes.values():
+        if node in (each.attachment and each.attachment.head, *(use.node for use in each.uses)):
+            return f"detach volume {each.name} from it, or wait for the volume's job"
+        if node in each.standby:
+            return f"replace it as a standby: `vastskyctl volume set {each.name} --standby HEAD`"
+    for target in records.backup_targets.values():
+        if target.head == node and target.access.url.startswith("/"):
+            return f"add backup target {target.name} again, with --replace and another --head"
+    is_busy = status.report.head.volumes or node in (t.head for t in records.backup_tasks.values())
+    return "wait until its backups end and its former volumes are closed" if is_busy else ""
+
+
+def follow_node(context: PlanningContext, job: Job) -> None:
+    if context.node_status[node := NodeId(job.subject)].current:
+        context.end_job(job, "")
+    elif node not in context.records.nodes or context.is_dead(node):
+        context.end_job(job, f"{node} is unreachable, and applies its settings when it returns")
 
 
 def set_storage_trust(context: PlanningContext, request: SetStorageTrust) -> None:

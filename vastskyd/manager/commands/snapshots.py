@@ -180,7 +180,8 @@ def _set_attached(
     attachment = volume.attachment
     told = 0 if attachment is None else context.node_status[attachment.head].sent_revision
     changed = msgspec.structs.replace(snapshot, attached=attached, told_revision=told)
-    context.records.put(with_changed_snapshot(volume, pool, changed))
+    if snapshot.attached != attached or not snapshot.told_revision:
+        context.records.put(with_changed_snapshot(volume, pool, changed))
     return context.start_job(JobKind.SNAPSHOT, volume.id, f"{volume.name}@{snapshot.name}")
 
 

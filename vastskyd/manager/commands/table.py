@@ -67,6 +67,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.FailNode: failures.fail_node,
         requests.MaintainNode: maintenance.maintain_node,
         requests.ResumeNode: maintenance.resume_node,
+        requests.SetNode: nodes.set_node,
         requests.RemoveNode: nodes.remove_node,
         # Placement
         requests.SetDiskClass: placement.set_disk_class,
@@ -75,6 +76,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         # The cluster
         requests.SetCopiesApart: nodes.set_copies_apart,
         requests.SetStorageTrust: nodes.set_storage_trust,
+        requests.SetClusterCopies: nodes.set_cluster_copies,
         requests.SetClusterCache: caches.set_cluster_cache,
         requests.SetClusterTransport: transports.set_cluster_transport,
         requests.SetManagers: managers.set_managers,

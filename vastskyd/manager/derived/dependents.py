@@ -157,7 +157,8 @@ def _of_cluster(record: Record | None) -> object:
 def _of_node(record: Record | None) -> object:
     if not isinstance(record, Node):
         return None
-    return record.addresses, record.port, record.export_port, record.rack, record.unseen
+    roles = record.edited and record.roles
+    return record.addresses, record.port, record.export_port, record.rack, record.unseen, roles
 
 
 def _is_in_maintenance(record: Record | None) -> bool:

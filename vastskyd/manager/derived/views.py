@@ -118,6 +118,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         copies_apart=cluster.copies_apart,
         transport=cluster.transport,
         default_cache=cluster.cache,
+        default_copies=cluster.copies,
         trust_storage_hosts=not cluster.sealing_key,
         notes=() if request.brief else (*_notes(context), *space_notes(space)),
         problem_count=len(problems),

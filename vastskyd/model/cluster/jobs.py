@@ -31,6 +31,7 @@ class JobKind(StrEnum):
     REVOKE = "revoke"  # access to an object store is restricted
     DRAIN = "drain"  # a set of an object store is removed
     MANAGE = "manage"  # the set of managers changes
+    NODE = "node"  # a node's rack or roles change
     TARGET = "target"  # a backup target is added
     BACKUP = "backup"
     RESTORE = "restore"  # also the update of a standby volume
@@ -46,6 +47,7 @@ ADDED_JOB_KINDS: Final = {
     JobKind.CLONE: (1, JobKind.REBUILD),
     JobKind.MAINTAIN: (1, JobKind.RETIRE),
     JobKind.MANAGE: (1, JobKind.RETIRE),
+    JobKind.NODE: (3, JobKind.RETIRE),
     JobKind.REBALANCE: (2, JobKind.RETIRE),
     JobKind.RELOCATE: (2, JobKind.REBUILD),
     JobKind.SHARE: (2, JobKind.CREATE),

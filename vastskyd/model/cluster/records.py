@@ -129,6 +129,7 @@ class Cluster(SparseRecord):
         "cache": 2,
         "key_choices": 3,
         "sealing_key": 3,
+        "copies": 3,
     }
 
     id: ClusterId
@@ -154,6 +155,8 @@ class Cluster(SparseRecord):
     """The keys that a rebuild has found, until the user selects one."""
     sealing_key: str = ""
     """Encrypts the secrets in disk metadata. Empty if storage hosts are trusted."""
+    copies: int = 2
+    """The number of copies of new volumes."""
 
 
 class Node(SparseRecord):
@@ -166,6 +169,7 @@ class Node(SparseRecord):
         "host": 1,
         "lost": 1,
         "maintenance": 1,
+        "edited": 3,
     }
 
     id: NodeId
@@ -193,6 +197,8 @@ class Node(SparseRecord):
     lost: bool = False
     """A user or a monitor declared the node lost: nothing waits for it until it returns."""
     maintenance: Maintenance | None = None
+    edited: bool = False
+    """The roles or the rack were changed after the join, so the desired state carries them."""
 
 
 COPIES_MAX = 5

@@ -15,7 +15,7 @@ from vastskyd.model.api.views import VolumeView
 from vastskyd.model.cluster.jobs import ADDED_JOB_KINDS, JobKind
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import Pool
-from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout
+from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Cluster, Layout
 from vastskyd.model.errors import ConflictError, RefusedError, VastskyError
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState
@@ -57,6 +57,8 @@ def adapt_request(request: Record, level: int | None) -> Any:
 
     Raises ConflictError if the request uses one of them.
     """
+    if level is not None and level < Cluster.ADDED["copies"]:
+        request = with_fixed_copies(request)
     for member, since in request.ADDED.items():
         if level is not None and since > level and not _has_default(request, member):
             raise _unknown(member)
@@ -68,6 +70,14 @@ def adapt_request(request: Record, level: int | None) -> Any:
     if level is not None and any(since > level for since in request.ADDED.values()):
         return _adapt_record(request, level)  # all releases reject unknown fields in user requests
     return adapt(request, level)
+
+
+def with_fixed_copies(request: Record) -> Record:
+    """Replaces a request for the cluster's default number of copies with that of older releases."""
+    if getattr(request, "copies", None) != 0:
+        return request
+    fixed = msgspec.structs.replace(request, copies=2)
+    return fixed if _has_default(fixed, "copies") else request
 
 
 def _without_encrypted_devices(request: ApplyDesiredState) -> ApplyDesiredState:

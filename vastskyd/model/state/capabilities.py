@@ -249,6 +249,14 @@ class Capability(Enum):
         roles=(Role.MANAGER,),
         volumes=lambda volume: volume.deleting,
     )
+    NODE_SETTINGS = Row(
+        "changing a node, or the default number of copies",
+        "0.5.0",
+        Scope.MANAGERS,
+        roles=(Role.MANAGER,),
+        cluster=lambda cluster: cluster.copies != 2,
+        jobs=(JobKind.NODE,),
+    )
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),

@@ -19,6 +19,7 @@ from vastskyd.model.cluster.records import (
     Encryption,
     Layout,
     LegState,
+    Role,
     Transport,
 )
 from vastskyd.model.cluster.serving import Serving
@@ -447,10 +448,17 @@ class HeadDesiredState(SparseRecord):
     """The shared volumes that this host uses. All other uses were revoked."""
 
 
+class NodeSettings(SparseRecord):
+    """Replaces the rack and the roles with which the node joined, except the manager role."""
+
+    rack: str
+    roles: tuple[Role, ...]
+
+
 class NodeDesiredState(SparseRecord):
     """The complete desired state of a node."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"managers": 1, "backups": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"managers": 1, "backups": 2, "settings": 3}
 
     revision: int
     """Increases with each desired state that the manager produces."""
@@ -459,3 +467,4 @@ class NodeDesiredState(SparseRecord):
     managers: tuple[ManagerHost, ...] = ()
     """All managers, if there are several."""
     backups: BackupsDesiredState = BackupsDesiredState()
+    settings: NodeSettings | None = None

@@ -32,6 +32,7 @@ from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.network import is_loopback
 from vastskyd.model.cluster.records import (
+    COPIES_MAX,
     JOINING_ROLES,
     CacheMode,
     Encryption,
@@ -124,6 +125,8 @@ def init(
         field=requests.SetCopiesApart.copies_apart, type=choice(FailureDomain))  # fmt: skip
 @option("--transport", field=requests.SetClusterTransport.transport, type=choice(Transport))
 @option("--default-cache", field=requests.SetClusterCache.cache, type=choice(CacheMode))
+@option("--default-copies", field=requests.SetClusterCopies.copies, metavar="N",
+        type=click.IntRange(1, COPIES_MAX))  # fmt: skip
 @option("--trust-storage-hosts/--no-trust-storage-hosts", "trusted",
         field=requests.SetStorageTrust.trusted, default=None)  # fmt: skip
 @option("--manager", "managers", field=requests.SetManagers.managers, multiple=True,
@@ -135,6 +138,7 @@ def set_(
     copies_apart: str | None,
     transport: str | None,
     default_cache: str | None,
+    default_copies: int | None,
     trusted: bool | None,
     managers: tuple[str, ...],
     options: RequestOptions,
@@ -145,7 +149,7 @@ def set_(
 
     With the failure domain `disk`, copies are still placed on different hosts where there is space.
     Existing copies that violate a new rule are moved as soon as space allows. Existing volumes keep
-    their transport and cache mode.
+    their transport, cache mode and number of copies.
 
     Three managers tolerate the loss of one, and five the loss of two. Multiple managers require
     etcd (`apt install etcd-server`). Volumes stay online during the change. --manager cannot be
@@ -170,13 +174,15 @@ def set_(
     if default_cache:
         mode = CacheMode(default_cache)
         changes[f"--default-cache {mode}"] = requests.SetClusterCache(cache=mode)
+    if default_copies:
+        changes["--default-copies"] = requests.SetClusterCopies(copies=default_copies)
     if trusted is not None:
         flag = "--trust-storage-hosts" if trusted else "--no-trust-storage-hosts"
         changes[flag] = requests.SetStorageTrust(trusted=trusted)
     if bool(changes) == bool(managers):
         raise click.UsageError(
-            "specify --failure-domain, --transport, --default-cache or --[no-]trust-storage-hosts,"
-            " or --manager alone"
+            "specify --failure-domain, --transport, --default-cache, --default-copies or"
+            " --[no-]trust-storage-hosts, or --manager alone"
         )
     with connect() as client:
         if managers:
@@ -190,7 +196,7 @@ def set_(
             as_json=as_json,
             view=lambda: client.ask(requests.ShowStatus(), views.ClusterStatus),
         )
-        if copies_apart and not (options.dry_run or as_json):
+        if (copies_apart or default_copies) and not (options.dry_run or as_json):
             _warn_without_space(client)
         if trusted is False and not (options.dry_run or as_json):
             say("next: `vastskyctl cluster backup FILE`; older ones lack the sealing key", err=True)
@@ -201,9 +207,9 @@ def _warn_without_space(client: "Client") -> None:
     from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES  # noqa: PLC0415 - slow
 
     with suppress(VastskyError):  # the change itself has succeeded
-        found = client.ask(requests.ExplainPlacement(size_bytes=VOLUME_MIN_BYTES), views.Placement)
-        if not found.fits:
-            say(f"note: no volume with two copies can be created now: {found.reason}", err=True)
+        request = requests.ExplainPlacement(size_bytes=VOLUME_MIN_BYTES, copies=0)
+        if not (found := client.ask(request, views.Placement)).fits:
+            say(f"note: no volume with the defaults can be created now: {found.reason}", err=True)
 
 
 @cluster.command()

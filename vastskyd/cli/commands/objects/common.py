@@ -27,7 +27,7 @@ LOCATIONS = click.IntRange(1, LOCATIONS_MAX)
 
 copies_option = option(
     "--copies", field=requests.AddStoreSet.copies, type=click.IntRange(1, COPIES_MAX), metavar="N",
-    default=2, show_default=True,
+    default_text="the cluster's", callback=lambda ctx, param, value: value or 0,
 )  # fmt: skip
 thin_option = option("--thin", field=requests.AddStoreSet.thin, is_flag=True)
 store_argument = click.argument("store", callback=not_empty, shell_complete=store_names)

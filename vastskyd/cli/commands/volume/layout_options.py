@@ -83,7 +83,7 @@ def layout_options(command: Callable[..., None]) -> Callable[..., None]:
     """Adds --copies, --layout and --legs for a new volume, which the command gets as `shape`."""
 
     @option("--copies", field=requests.CreateVolume.copies, type=click.IntRange(1, COPIES_MAX),
-            metavar="N", default_text="2, or 1 with --layout linear")  # fmt: skip
+            metavar="N", default_text="the cluster's, or 1 with --layout linear")  # fmt: skip
     @option("--layout", field=requests.CreateVolume.layout, type=choice(Layout), default="raid1",
             show_default=True)  # fmt: skip
     @legs_option("the number of storage hosts")
@@ -91,7 +91,7 @@ def layout_options(command: Callable[..., None]) -> Callable[..., None]:
     def with_shape(copies: int | None, layout: str, legs: Legs, **others: object) -> None:
         chosen = Layout(layout)
         check_count(chosen, copies, legs)
-        copies = copies or (2 if LAYOUTS[chosen].redundant else 1)
+        copies = copies or (0 if LAYOUTS[chosen].redundant else 1)
         command(shape=Shape(layout=chosen, copies=copies, **legs), **others)
 
     return with_shape

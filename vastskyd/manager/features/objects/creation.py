@@ -194,6 +194,7 @@ def _new_volume(context: PlanningContext, name: str, size_bytes: int, copies_min
         request = requests.CreateVolume(name=name, size_bytes=size_bytes, copies=copies)
         return context.records.volume(create_volume(context, request).subject)
 
+    copies_min = copies_min or context.records.the_cluster().copies
     for copies in range(_INDEX_COPIES, max(1, copies_min), -1):
         with suppress(NoSpaceError):
             return create(copies)

@@ -36,7 +36,7 @@ def wanted_geometry(
     # A request cannot tell the default number of copies from one that was specified.
     check_options(layout, 0 if copies == _DEFAULT_COPIES else copies, legs, auto_legs=auto_legs)
     if not LAYOUTS[layout].parity_legs:
-        return wanted_copies(size_bytes, copies, layout)
+        return wanted_copies(size_bytes, copies or context.records.the_cluster().copies, layout)
     check_size(size_bytes)
     return legs or legs_for(context, layout, now=auto_legs), layout
 

@@ -190,6 +190,23 @@ class ResumeNode(ChangeRequest):
     node: NodeId
 
 
+class SetNode(JobRequest):
+    """Changes a node's rack or roles. Omitted settings stay unchanged."""
+
+    node: NodeId
+    rack: str | None = None
+    """The node's rack; empty for none."""
+    roles: tuple[Role, ...] = ()
+    """All roles of the node. A manager keeps that role even if it is omitted."""
+
+
+class SetClusterCopies(ChangeRequest):
+    """Sets the default number of copies."""
+
+    copies: int
+    """The number of copies of new volumes, shares and object stores."""
+
+
 class SetClusterTransport(ChangeRequest):
     """Sets the default transport."""
 

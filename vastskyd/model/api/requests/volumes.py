@@ -114,7 +114,8 @@ class CreateVolume(JobRequest):
     """The size in bytes: at least 8 MiB, rounded up to a whole MiB. With `for_guest`: at least
     64 KiB, rounded up to 512 bytes."""
     copies: int = 2
-    """The number of copies (replicas), each on a different host or disk. API: Not with parity."""
+    """The number of copies (replicas), each on a different host or disk. API: Not with parity;
+    0 for the cluster's default."""
     layout: Layout = DEFAULT_LAYOUT
     """How the data is protected: `raid1` mirrors it with md, `mirror` with device-mapper (for heads
     without md), `raid5` and `raid6` stripe it with one or two parity legs, and `linear` is a single

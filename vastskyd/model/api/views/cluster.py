@@ -123,6 +123,7 @@ class ClusterStatus(Record):
         "tolerated_failures": 2,
         "default_cache": 2,
         "trust_storage_hosts": 3,
+        "default_copies": 3,
     }
 
     cluster: ClusterId
@@ -195,6 +196,8 @@ class ClusterStatus(Record):
     """The id of the key of new encrypted volumes; empty if the cluster has none."""
     trust_storage_hosts: bool = True
     """Whether hosts with only the storage role may change the cluster."""
+    default_copies: int = 2
+    """The number of copies of new volumes."""
 
 
 class JobList(Record):

@@ -1,0 +1,69 @@
+"""Tests changes of a node's rack and roles, and the default number of copies."""
+
+import pytest
+
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.releases import run_older
+from tests.sim.fixtures.volumes import simulate
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Role
+from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.protocol.levels import adapt_request
+from vastskyd.model.units import MIB
+
+BOTH = (Role.STORAGE, Role.HEAD)
+
+
+def test_a_role_is_added_used_and_removed() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.SetNode(node="s1", roles=BOTH))
+        assert cluster.members["s1"].identity.roles == BOTH
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, standby=("s1",)))
+        await cluster.do(requests.AttachVolume(volume="v", head="s1"))
+        for role, hint, remedy in (
+            (Role.HEAD, "retire", requests.ShowStatus()),
+            (Role.STORAGE, "detach", requests.DetachVolume(volume="v")),
+            (Role.STORAGE, "standby", requests.SetStandby(volume="v", heads=())),
+        ):
+            with pytest.raises(ConflictError) as refused:
+                await cluster.ask(requests.SetNode(node="s1", roles=(role,)))
+            assert hint in refused.value.hint
+            await (cluster.do if isinstance(remedy, requests.JobRequest) else cluster.ask)(remedy)
+        await cluster.do(requests.SetNode(node="s1", roles=(Role.STORAGE,)))
+        assert cluster.members["s1"].identity.roles == (Role.STORAGE,)
+
+    simulate(body, lambda: SimCluster(1))
+
+
+def test_an_offline_host_stores_its_rack_when_it_returns() -> None:
+    async def body(cluster: SimCluster) -> None:
+        cluster.world.power_cut("s1")
+        await cluster.do(requests.SetNode(node="s1", rack="b"))
+        cluster.power_on("s1")
+        await cluster.until(
+            "it has the rack", 60, lambda: cluster.members["s1"].identity.rack == "b"
+        )
+
+    simulate(body, lambda: SimCluster(1))
+
+
+def test_refusals(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        with pytest.raises(ConflictError, match="older vastskyd"):
+            await cluster.ask(requests.SetNode(node="s2", rack="b"))
+        for request in (
+            requests.SetNode(node="s1", rack="a b"),
+            requests.SetNode(node="s1", roles=tuple(Role)),
+            requests.SetClusterCopies(copies=0),
+        ):
+            with pytest.raises(InvalidError):
+                await cluster.ask(request)
+
+    run_older(monkeypatch, {"s2"}, "0.4.0")
+    simulate(body, lambda: SimCluster(1))
+
+
+def test_an_older_manager_is_asked_for_two_copies() -> None:
+    request = requests.ExplainPlacement(size_bytes=MIB, copies=0)
+    assert [adapt_request(request, level).copies for level in (2, 3)] == [2, 0]
+    assert adapt_request(requests.CloneVolume(volume="a", name="b"), 2).copies == 0
