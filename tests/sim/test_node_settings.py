@@ -66,4 +66,4 @@ def test_refusals(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_an_older_manager_is_asked_for_two_copies() -> None:
     request = requests.ExplainPlacement(size_bytes=MIB, copies=0)
     assert [adapt_request(request, level).copies for level in (2, 3)] == [2, 0]
-    assert adapt_request(requests.CloneVolume(volume="a", name="b"), 2).copies == 0
+    assert adapt_request(requests.SetLayout(volume="a", layout="raid1"), 2).copies == 0

@@ -11,6 +11,13 @@ _IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_
 
 MUTANTS = (
     mutant(
+        "a-role-in-use-is-removed",
+        "a host stops maintaining its disks or attached volumes",
+        "vastskyd/manager/commands/nodes.py",
+        ("for role in sorted(old - new):", "for role in sorted(old - old):"),
+        "tests/sim/test_node_settings.py::test_a_role_is_added_used_and_removed",
+    ),
+    mutant(
         "maintenance-of-two-hosts-at-once",
         "the next host may go although the one before is about to",
         _RULE,

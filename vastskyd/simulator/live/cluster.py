@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
+from msgspec.structs import replace
+
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
@@ -75,8 +77,11 @@ class LiveCluster(DaemonCluster):
         world.slow_commits = 0.0
         self.changed = changed
         self.pulled: dict[str, tuple[str, FakeMedia]] = {}
+        faster = max(1, disk_bytes // DISK_BYTES) ** 2  # terabytes must not take hours
+        policy = replace(POLICY, sync_rate_max_kib_s=POLICY.sync_rate_max_kib_s * faster)
+        tuning = replace(_TUNING, wipe_chunk_bytes=_TUNING.wipe_chunk_bytes * faster)
         super().__init__(
-            world, shape, policy=POLICY, tuning=_TUNING, disk_bytes=disk_bytes, name=name,
+            world, shape, policy=policy, tuning=tuning, disk_bytes=disk_bytes, name=name,
             copies_apart=copies_apart,
         )  # fmt: skip
 
