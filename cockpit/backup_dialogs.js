@@ -9,13 +9,17 @@ import { exactDuration, format, number, size, timestamp } from "./format.js";
 import { dryRun, execute } from "./jobs.js";
 import { copiesField } from "./layouts.js";
 import { INTERVALS, intervalLabel } from "./snapshot_dialogs.js";
-import { NAME, nameError } from "./volume_dialogs.js";
+import { NAME, nameError, volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
 const DAY_S = 86400;
 const COUNT = /^\d{0,4}$/;
-const TIME = /^([01]\d|2[0-3]):[0-5]\d$/;
+const TIME = /^([01]?\d|2[0-3]):[0-5]\d(:00)?$/;
+const WEEKDAYS = {
+    Mon: _("Monday"), Tue: _("Tuesday"), Wed: _("Wednesday"), Thu: _("Thursday"), Fri: _("Friday"), Sat: _("Saturday"),
+    Sun: _("Sunday"),
+};
 const DEFAULT_SCHEDULE = { every_s: DAY_S, at: "02:00", keep_daily: 7, keep_weekly: 4, keep_monthly: 6 };
 
 /** The retention settings: the label of each field, and its summary. */
@@ -27,6 +31,8 @@ const KEEP = {
     keep_monthly: [_("Monthly"), _("$0 monthly")],
     keep_yearly: [_("Yearly"), _("$0 yearly")],
 };
+
+export const timeText = status => [WEEKDAYS[status.weekday], status.at, status.time_zone || "UTC"].filter(Boolean).join(" ");
 
 export function retentionText(status) {
     const kept = Object.entries(KEEP).filter(([name]) => status[name]).map(([name, [, text]]) => format(text, number(status[name])));
@@ -73,50 +79,74 @@ export async function create(volume = null, target = null) {
     });
 }
 
-/** `status` is that of the volume and the target whose schedule is changed; null adds a schedule. */
-export async function schedule(volume = null, status = null) {
-    const { values, fields, request } = await selection(volume, status?.target);
+/** Returns the values, fields, request options and command options of a schedule. `status` is null for a new one. */
+function scheduleForm(status) {
     const current = status?.every_s ? status : DEFAULT_SCHEDULE;
     const zone = status?.at ? status.time_zone || "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone;
     const intervals = [...new Set([...INTERVALS.keys(), current.every_s])].filter(each => each || status);
-    const isOff = ({ every }) => every === "0";
     const options = chosen => isOff(chosen) ? {} : {
-        at: chosen.at, time_zone: chosen.at && zone,
+        at: hasWeekday(chosen) && chosen.weekday ? `${chosen.weekday} ${chosen.at}` : chosen.at, time_zone: chosen.at && zone,
         ...Object.fromEntries(Object.keys(KEEP).map(name => [name, Number(chosen[name])])),
     };
-    const valid = chosen => NAME.test(chosen.volume) && (isOff(chosen) || (isTime(chosen) && areCounts(chosen)));
-    const scheduleRequest = chosen => request(chosen, "SetBackupSchedule", "d", [Number(chosen.every)], options(chosen));
-    const success = chosen => format(_("Saved the backup schedule of volume $0"), chosen.volume);
-    const guarded = send => async (chosen, key) => {
-        if (!status)
-            await requireNoSchedule(chosen);
-        return send(scheduleRequest(chosen), key, success(chosen));
-    };
-    openDialog({
-        title: volume ? format(_("Backup schedule of volume $0"), volume.name) : _("Schedule backups"),
-        button: _("Save"),
+    return {
         values: {
-            ...values, every: String(current.every_s), at: current.at,
+            every: String(current.every_s), at: current.at, weekday: current.weekday ?? "",
             ...Object.fromEntries(Object.keys(KEEP).map(name => [name, String(current[name] || "")])),
         },
-        intro: chosen => h("p", null, isOff(chosen)
-            ? _("Existing backups are kept. The next backup reads the whole volume.")
-            : _("The schedule never deletes backups that were started manually.")),
         fields: chosen => [
-            ...fields(chosen),
             { name: "every", label: _("Frequency"), kind: "select", options: intervals.map(each => [String(each), intervalLabel(each)]) },
             ...(isOff(chosen) ? [] : scheduleFields(chosen, zone)),
         ],
-        valid,
-        check: chosen => valid(chosen) && guarded(dryRun)(chosen),
-        submit: guarded(execute),
-        command: chosen => [
-            "backup", "schedule", chosen.volume || "VOLUME", "--to", chosen.target,
+        valid: chosen => isOff(chosen) || (isTime(chosen) && areCounts(chosen)),
+        request: (chosen, volume) => ({
+            object: objectPath("volumes", volume?.id ?? chosen.volume), member: "SetBackupSchedule", signature: "d",
+            values: [Number(chosen.every)], options: { ...options(chosen), target: chosen.target },
+        }),
+        command: (chosen, names) => [
+            "backup", "schedule", ...names, "--to", chosen.target,
             ...(isOff(chosen) ? ["--off"] : ["--every", exactDuration(Number(chosen.every))]),
             ...Object.entries(options(chosen)).filter(([name, value]) => value || status?.[name])
                 .flatMap(([name, value]) => [`--${name.replace("_", "-")}`, String(value)]),
         ],
+    };
+}
+
+/** `status` is that of the volume and the target whose schedule is changed; null adds a schedule. */
+export async function schedule(volume = null, status = null) {
+    const { values, fields } = await selection(volume, status?.target);
+    const form = scheduleForm(status);
+    const valid = chosen => NAME.test(chosen.volume) && form.valid(chosen);
+    const success = chosen => format(_("Saved the backup schedule of volume $0"), chosen.volume);
+    const guarded = send => async (chosen, key) => {
+        if (!status)
+            await requireNoSchedule(chosen);
+        return send(form.request(chosen, volume), key, success(chosen));
+    };
+    openDialog({
+        title: volume ? format(_("Backup schedule of volume $0"), volume.name) : _("Schedule backups"),
+        button: _("Save"),
+        values: { ...values, ...form.values },
+        intro: chosen => h("p", null, isOff(chosen)
+            ? _("Existing backups are kept. The next backup reads the whole volume.")
+            : _("The schedule never deletes backups that were started manually.")),
+        fields: chosen => [...fields(chosen), ...form.fields(chosen)],
+        valid,
+        check: chosen => valid(chosen) && guarded(dryRun)(chosen),
+        submit: guarded(execute),
+        command: chosen => form.command(chosen, [chosen.volume || "VOLUME"]),
     });
+}
+
+/** The dialog of the bulk action. */
+export async function scheduleAll(volumes) {
+    const { values, fields } = await selection(volumes[0], null);
+    const form = scheduleForm(null);
+    return {
+        ...form,
+        values: { ...values, ...form.values },
+        fields: chosen => [...fields(chosen), ...form.fields(chosen)],
+        command: chosen => form.command(chosen, volumes.map(volume => volume.name)),
+    };
 }
 
 /** A new schedule would replace the retention of an existing one, and could delete its backups. */
@@ -127,6 +157,8 @@ async function requireNoSchedule({ volume, target }) {
             _("Change it with the Schedule button in its row."));
 }
 
+const isOff = ({ every }) => every === "0";
+const hasWeekday = ({ every, at }) => at !== "" && Number(every) % (7 * DAY_S) === 0;
 const isTime = ({ at }) => !at || TIME.test(at);
 const areCounts = values => Object.keys(KEEP).every(name => COUNT.test(values[name]));
 
@@ -135,6 +167,8 @@ const scheduleFields = (values, zone) => [
         name: "at", label: format(_("Time of day ($0)"), zone), help: _("Leave it empty to start now."),
         error: !isTime(values) && _("Enter a time such as 02:00."),
     },
+    hasWeekday(values) &&
+        { name: "weekday", label: _("Weekday"), kind: "select", options: [["", _("Any day")], ...Object.entries(WEEKDAYS)] },
     {
         name: "keep", label: _("Backups to keep"), fields: Object.entries(KEEP).map(([name, [label]]) => ({ name, label })),
         help: _("A backup is kept if any of these selects it. If all are empty, all backups are kept."),
@@ -190,6 +224,48 @@ export function restore(backup) {
         success: ({ name }) => format(_("Restored $0 to volume $1"), backup.name, name),
     });
 }
+
+export const createStandby = backup => openDialog({
+    title: format(_("Create a standby of volume $0"), backup.volume),
+    button: _("Create"),
+    values: { name: "", every: "3600" },
+    intro: () => h("p", null, _("A standby volume applies each new backup until you promote it.")),
+    fields: ({ name }) => [
+        { name: "name", label: _("Name of the new volume"), error: nameError(name) },
+        {
+            name: "every", label: _("Frequency"), kind: "select", help: _("Use the frequency of the backups."),
+            options: [300, 900, ...INTERVALS.keys()].filter(Boolean).map(each => [String(each), intervalLabel(each)]),
+        },
+    ],
+    valid: ({ name }) => NAME.test(name),
+    request: ({ name, every }) => ({
+        object: ROOT, member: "RestoreBackup", signature: "ss", values: [backup.volume_id, name],
+        options: { target: backup.target, every_s: Number(every) },
+    }),
+    command: ({ name, every }) =>
+        ["backup", "restore", backup.volume, name || "NEW", "--from", backup.target, "--standby", "--every", exactDuration(Number(every))],
+    success: ({ name }) => format(_("Created volume $0"), name),
+});
+
+export const update = volume => openDialog({
+    title: format(_("Update volume $0"), volume.name),
+    button: _("Update"),
+    intro: () => h("p", null, format(_("Applies the latest backup from $0."), volume.origin.target)),
+    request: () => volumeRequest(volume, "UpdateStandby"),
+    command: () => ["backup", "update", volume.name],
+    success: () => format(_("Updated volume $0"), volume.name),
+});
+
+export const promote = volume => openDialog({
+    title: format(_("Promote volume $0"), volume.name),
+    button: _("Promote"),
+    intro: () => h("p", null, format(
+        _("The volume keeps its contents of $0, and is never updated again. Make sure that the original is no longer in use."),
+        timestamp(volume.origin.made))),
+    request: () => volumeRequest(volume, "Promote"),
+    command: () => ["volume", "promote", volume.name],
+    success: () => format(_("Promoted volume $0"), volume.name),
+});
 
 export const remove = backup => openListDialog({
     title: format(_("Delete backup $0"), backup.name),

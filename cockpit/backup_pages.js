@@ -32,7 +32,7 @@ export async function loadList(options) {
 export function viewList({ targets, jobs, volumes, next }, options) {
     if (!targets)
         return upgradeBanner();
-    return [jobsCard(jobs), targetsCard(targets), volumes && volumesCard(volumes, options, next)];
+    return [jobsCard(jobs), targetsCard(targets), volumes && standbysCard(volumes), volumes && volumesCard(volumes, options, next)];
 }
 
 const TARGET_COLUMNS = [
@@ -54,12 +54,35 @@ const volumeActions = volume => [
 ];
 
 const volumesCard = (volumes, options, next) => card(_("Volumes"), { key: "volumes", actions: volumeActions(null) },
-    volumes.length > 0 ? statusTable(volumes, true) : h("p", null, _("No volume is backed up yet.")),
+    volumes.some(each => each.backups.length) ? statusTable(volumes, true) : h("p", null, _("No volume is backed up yet.")),
     pager(["backups"], options, next));
 
 /** The card on the page of a volume. */
 export const backupsCard = volume => card(_("Backups"), { key: "backups", actions: volumeActions(volume) },
     volume.backups.length > 0 ? statusTable([volume], false) : h("p", { class: "note" }, _("Not backed up")));
+
+const standbyState = ({ late, error }) =>
+    late ? [_("Outdated"), "warning"] : error ? [_("Update failed"), "warning"] : [_("Up to date"), "good"];
+
+const STANDBY_COLUMNS = [
+    { title: _("Volume"), sortBy: volume => volume.name, cell: volume => volumeLink(volume.name) },
+    { title: _("Backup target"), cell: ({ origin }) => link(["backups", origin.target], { volume: origin.volume_id }, origin.target) },
+    { title: _("State"), cell: ({ origin }) => h("div", null, badge(standbyState(origin)), origin.error && below(message(origin.error))) },
+    { title: _("Last backup"), sortBy: ({ origin }) => origin.made, cell: ({ origin }) => h("div", null, time(origin.made), below(origin.backup)) },
+    { title: _("Schedule"), cell: ({ origin }) => intervalLabel(origin.every_s) },
+    {
+        title: "",
+        cell: volume => h("div", { class: "actions" },
+            rowButton(_("Update"), volume.name, () => dialogs.update(volume)),
+            rowButton(_("Promote"), volume.name, () => dialogs.promote(volume))),
+    },
+];
+
+export function standbysCard(volumes) {
+    const rows = volumes.filter(volume => volume.origin?.backup);
+    return rows.length > 0 && card(_("Standby volumes"), { key: "standbys" },
+        sortedTable({ label: _("Standby volumes"), columns: STANDBY_COLUMNS, rows, key: volume => volume.id }));
+}
 
 function statusTable(volumes, showVolume) {
     const rows = volumes.flatMap(volume => volume.backups.map(status => ({ volume, status })));
@@ -85,7 +108,7 @@ const stateCell = status => h("div", null, badge(backupState(status)),
     [status.damage, status.failures > 0 && status.error, status.prune_error].filter(Boolean).map(each => below(message(each))));
 
 const scheduleCell = status => h("div", null,
-    intervalLabel(status.every_s), status.at && ` (${status.at} ${status.time_zone || "UTC"})`,
+    intervalLabel(status.every_s), status.at && ` (${dialogs.timeText(status)})`,
     status.every_s > 0 && below(dialogs.retentionText(status)),
     status.next > 0 && !status.job && below(format(_("Next backup $0"), timeUntil(status.next))));
 
@@ -162,7 +185,11 @@ const BACKUP_COLUMNS = [
 function volumeCard(backups) {
     const [{ volume: name, volume_id: id, target }] = backups;
     const title = format(_("Backups of volume $0"), name);
-    return card(title, { key: id, actions: rowButton(_("Verify"), name, () => dialogs.verify({ id, name }, target)) },
+    const actions = [
+        rowButton(_("Create standby"), name, () => dialogs.createStandby(backups[0])),
+        rowButton(_("Verify"), name, () => dialogs.verify({ id, name }, target)),
+    ];
+    return card(title, { key: id, actions },
         h("p", { class: "note" }, _("ID"), " ", id),
         sortedTable({ label: title, columns: BACKUP_COLUMNS, rows: backups, key: backup => backup.id }));
 }

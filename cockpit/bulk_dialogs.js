@@ -1,5 +1,6 @@
 // Dialogs that apply one action to several volumes. A failure on one does not stop the others.
 
+import { scheduleAll } from "./backup_dialogs.js";
 import { icon, message } from "./components.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
@@ -21,7 +22,7 @@ const countText = count => format(ngettext("$0 volume", "$0 volumes", count), nu
 export const BULK_ACTIONS = [
     {
         text: _("Attach"),
-        appliesTo: volume => !volume.head,
+        appliesTo: volume => !volume.head && !volume.origin,
         dialog: async () => {
             const heads = await listHeads();
             return {
@@ -42,7 +43,7 @@ export const BULK_ACTIONS = [
     },
     {
         text: _("Create snapshots"),
-        appliesTo: () => true,
+        appliesTo: volume => !volume.origin,
         dialog: volumes => ({
             values: { name: "" },
             intro: () => h("p", null, _("The snapshots are created one after another, not at a single point in time.")),
@@ -51,6 +52,12 @@ export const BULK_ACTIONS = [
             request: ({ name }, volume) => volumeRequest(volume, "Snapshot", "s", [name]),
             command: ({ name }) => ["snapshot", "create", ...volumes.map(volume => snapshots.fullName(volume, name))],
         }),
+    },
+    {
+        text: _("Schedule backups"),
+        // Replacing a schedule's retention could delete backups.
+        appliesTo: volume => !volume.origin && volume.backups?.every(each => !each.every_s),
+        dialog: scheduleAll,
     },
     {
         text: _("Change copies"),

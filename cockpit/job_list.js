@@ -20,7 +20,7 @@ const CANCEL_EFFECTS = {
     relocate: _("Data that has moved stays where it is."),
     scrub: _("The volume is not affected."),
     backup: _("Earlier backups are not affected."),
-    restore: _("The volume is deleted."),
+    restore: _("A new volume is deleted. A standby volume keeps its last backup."),
     verify: _("The backups are not affected."),
     prune: _("Data that was already deleted is not restored."),
     target: _("The target is not added or changed."),

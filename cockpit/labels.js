@@ -111,6 +111,7 @@ export const roleList = roles => roles.map(role => ROLES[role] ?? role).join(", 
 export const BACKUP_JOBS = {
     backup: _("Creating backup $0"),
     restore: _("Restoring volume $0"),
+    promote: _("Promoting volume $0"),
     verify: _("Verifying the backups of volume $0"),
     prune: _("Deleting backup data of $0"),
     target: _("Opening backup target $0"),

@@ -16,7 +16,7 @@ const _ = cockpit.gettext;
 const PATH = ["volumes"];
 const SEARCH_DEBOUNCE_MS = 300;
 
-export const attachedTo = volume =>
+export const attachedTo = volume => volume.origin?.backup ? _("Standby volume") :
     volume.head && [hostLink(volume.head), attachmentState(volume) && note(" ", attachmentState(volume))];
 
 /** `sort` is the manager's name for the order. */

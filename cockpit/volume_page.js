@@ -1,7 +1,7 @@
 // The page of one volume: state, space, performance, legs, snapshots, backups and services.
 
 import * as api from "./api.js";
-import { backupsCard } from "./backup_pages.js";
+import { backupsCard, standbysCard } from "./backup_pages.js";
 import {
     badge, banner, button, card, cockpitLink, commaList, hostLink, link, message, note, progressBar, properties,
     rowButton, time,
@@ -39,6 +39,8 @@ export function view({ volume, jobs, events }) {
         startSampling(volume.id);
     else
         stopSampling();
+    if (volume.origin)
+        return [summaryCard(volume), standbysCard([volume]), jobsCard(jobs), legsCard(volume), eventsCard(events)];
     return [
         summaryCard(volume),
         jobsCard(jobs),
@@ -95,6 +97,13 @@ function spaceProperties(volume) {
 }
 
 function actions(volume) {
+    if (volume.origin) {
+        return (volume.origin.backup || volume.origin.error) && [
+            button(_("Rename"), () => dialogs.rename(volume)),
+            button(_("Labels"), () => dialogs.setLabels(volume)),
+            button(_("Delete"), () => dialogs.remove(volume), { kind: "danger" }),
+        ];
+    }
     return [
         volume.head
             ? [
@@ -159,8 +168,8 @@ function legsCard(volume) {
     const buttons = [
         button(_("Change redundancy"), () => dialogs.setRedundancy(volume)),
         button(_("Change class"), () => setVolumeClass(volume)),
-        (volume.local_copy || !volume.parity_legs) && button(_("Local copy"), () => setLocalCopy(volume)),
-        volume.copies > 1 &&
+        !volume.origin && (volume.local_copy || !volume.parity_legs) && button(_("Local copy"), () => setLocalCopy(volume)),
+        !volume.origin && volume.copies > 1 &&
             button(_("Scrub"), () => dialogs.scrub(volume), { blocker: !volume.head && _("Attach the volume first") }),
     ];
     return card(redundancyText(volume), { key: "legs", actions: buttons },

@@ -116,6 +116,7 @@ def test_a_loss_during_the_update_fails_only_that_run(volume, standby, monkeypat
         monkeypatch.setattr(update.Patcher, "put", put)
         if loss == "retention":
             volume.target.delete(backup)
+            volume.target.prune(volume.id)
         else:
             next(each for each in volume.packs() if each not in old).unlink()
         put(*arguments)

@@ -157,3 +157,38 @@ def test_an_older_manager_is_not_reported_as_a_failure(show: Show) -> None:
     cluster = ScriptedCluster()
     cluster.fault = InvalidError("there is no request 'list_shares' here")
     show(cluster).go("shares").shows("Not available in this release")
+
+
+def test_standby_volume_and_bulk_schedule(host: SimulatedHost, show: Show) -> None:
+    host.do(create("data", attached="host1"))
+    target = requests.AddBackupTarget(name="nas", url="/mnt/nas", password="x")
+    host.do(lambda cluster: cluster.run_job(target))
+    host.do(lambda cluster: cluster.run_job(requests.CreateBackup(volume="data")))
+    console = show(host)
+    page = console.go("backups/nas")
+    page.click("Create standby: data")
+    page.fill("Name of the new volume", "copy")
+    assert_command(page, "backup restore data copy --from nas --standby --every 1h")
+    page.click("Create")
+    console.go("backups")
+    page.click("Update: copy")
+    assert_command(page, "backup update copy")
+    page.click("Update")
+    console.go("volumes/copy")
+    page.shows("Up to date")
+    page.click("Promote: copy")
+    assert_command(page, "volume promote copy")
+    page.click("Promote")
+    page.shows("Not backed up")
+
+    console.go("volumes")
+    page.find("thead [type=checkbox]").click()
+    page.click("Schedule backups")
+    page.field("Frequency").type("Weekly")
+    page.field("Weekday").type("Sunday")
+    page.click("Schedule backups")
+    page.until("both have it", lambda: weekdays(host) == ["Sun", "Sun"])
+
+
+def weekdays(host: SimulatedHost) -> list[str]:
+    return [each.weekday for name in ("data", "copy") for each in volume(host, name).backups]

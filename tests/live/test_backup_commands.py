@@ -1,5 +1,8 @@
 """Follows the backup guide with vastskyctl on a simulated cluster."""
 
+import json
+import shlex
+
 import msgspec
 import pytest
 
@@ -57,3 +60,43 @@ def test_back_up_schedule_restore_and_delete() -> None:
         ctl("backup create restored --full")
         ctl("volume delete restored --yes")
         assert "retained" in ctl("backup status restored")
+
+
+@pytest.mark.long
+def test_labels_stores_weekdays_and_standbys() -> None:
+    require_program("dbus-daemon", "dbus-daemon")
+    with open_session(speed=10.0) as session:
+
+        def ctl(line: str, status: int = 0) -> str:
+            done = runner().invoke(main, shlex.split(line), input="x\n", env=session.environment)
+            assert done.exit_code == status, done.output
+            return done.stdout + done.stderr
+
+        ctl("backup target add nas /mnt/nas --password-file -")
+        for words in ("a 16M --label db", "b 16M --label db", "c 16M"):
+            ctl(f"volume create {words}")
+        weekly = "--every 7d --at 'sunday 02:00:00'"
+        ctl(f"backup schedule c typo {weekly}", 3)
+        ctl(f"backup schedule --label typo {weekly}", 3)
+        assert ctl(f"backup schedule --label db {weekly}").count("on Sun at 02:00") == 2
+        assert ctl("backup schedule a b --at 03:00").count("on Sun at 03:00") == 2
+        assert "on Wed at 03:00" in ctl("backup schedule a --at 'Wed 03:00'")
+        assert "whole weeks" in ctl("backup schedule a --every 1d --at 'Wed 03:00'", 2)
+        assert "not a time" in ctl("backup schedule a --at 'Foo 03:00'", 2)
+        assert "without a backup schedule: c\n" in ctl("backup status")
+
+        ctl("backup create --label db")
+        ctl("backup restore a@latest r --attach nowhere", 3)
+        ctl("backup restore a@latest r --attach")
+        assert "/dev/vastsky/r" in ctl("volume show r")
+        ctl("backup restore a s --standby")
+        ctl("backup update s --every 1h")
+        for line in ("status", "backup status", "volume list", "volume show s"):
+            assert "standby" in ctl(line).lower()
+        assert "updated every 1h" in ctl("backup status s")
+        assert "equals backup a@" in ctl("volume promote s")
+
+        ctl("objects create media 1G --address 192.0.2.20/24")
+        index, first = json.loads(ctl("backup create media --json"))["jobs"]
+        assert (index["about"][:12], first["about"][:12]) == ("media-index@", "media-set-1@")
+        assert ctl(f"backup schedule media {weekly}").count("on Sun") == 2

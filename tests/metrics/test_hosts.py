@@ -68,7 +68,7 @@ def test_each_host_serves_what_it_knows() -> None:
         assert of(found["h2"], "vastsky_volume_written_bytes_total", **ids) == [8192]
         assert of(found["s2"], "vastsky_disk_io_now", disk="/dev/disk/by-id/s2-0") == [3]
 
-    simulate(body, lambda: SimCluster(62))
+    simulate(body, lambda: SimCluster(62, disk_bytes=256 * MIB))
 
 
 def test_the_manager_and_the_head_describe_an_object_store() -> None:

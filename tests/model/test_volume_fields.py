@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from vastskyd.backups.job import _described, _info
-from vastskyd.model.cluster.backups import BackedUpVolume
+from vastskyd.model.cluster.backups import BackedUpVolume, Origin
 from vastskyd.model.cluster.pools import SnapshotSchedule
 from vastskyd.model.cluster.records import VOLUME_FIELDS, Layout, Volume, VolumeState
 from vastskyd.model.cluster.uses import Use, UseState
@@ -33,6 +33,7 @@ def other_value(name: str) -> Any:
     if isinstance(default := getattr(PLAIN, name), int):
         return not default
     records = {
+        "origin": Origin(target="nas", volume_id=PLAIN.id, checked_s=0.0),
         "schedule": SnapshotSchedule(every_s=60.0, keep=1),
         "uses": (Use(node=NodeId("h1"), number=1, state=UseState.ATTACHED),),
     }

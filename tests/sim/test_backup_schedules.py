@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from tests.sim import stores
 from tests.sim.backups import (
     BACK_UP,
     add_target,
@@ -198,3 +199,25 @@ def test_volumes_that_are_due_together_hold_few_snapshots() -> None:
         await cluster.until("all are backed up", 300, is_done)
 
     simulate(body)
+
+
+@pytest.mark.long
+def test_a_new_set_is_scheduled_with_its_index_and_follows_its_snapshot() -> None:
+    async def body(cluster: SimCluster) -> None:
+        target = await add_target(cluster)
+        await cluster.do(stores.new_store(head="h2", standby=()))
+        await cluster.ask(requests.SetBackupSchedule(volume="media-index", every_s=300.0))
+        await cluster.until("the index is backed up", 100, lambda: target.backups)
+        await asyncio.sleep(20)
+        await cluster.do(stores.new_set(head="h1", standby=()))
+        index = await status_of(cluster, "media-index")
+        assert (await status_of(cluster, "media-set-2")).next_s == index.next_s
+        cluster.world.power_cut("h2")
+        await asyncio.sleep(400)
+        assert len(target.backups) == 1
+        cluster.power_on("h2")
+        await cluster.until("both are backed up", 200, lambda: len(target.backups) == 3)
+        made = {each.volume.name: each.found.made_s for each in target.backups}
+        assert made["media-index"] < made["media-set-2"]
+
+    simulate(body, lambda: SimCluster(1, disk_bytes=2048 * MIB))

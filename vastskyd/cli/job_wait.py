@@ -65,6 +65,7 @@ def start_jobs(
     no_wait: bool,
     batch: Batch | None = None,
     always_list: bool = False,
+    started: Callable[[str, Job], None] = lambda *_: None,
 ) -> None:
     """Starts a job for each name, then waits for all. A failed job does not stop the others.
 
@@ -82,7 +83,12 @@ def start_jobs(
         batch.end("each of the other requests would be accepted individually")
         print_accepted(as_json=as_json)
         return
-    jobs = batch.each(changes, lambda name: client.ask(changes[name], requests.JobStarted).job)
+
+    def start(name: str) -> Job:
+        started(name, job := client.ask(changes[name], requests.JobStarted).job)
+        return job
+
+    jobs = batch.each(changes, start)
 
     def finish(name: str) -> None:
         running = [job for job in jobs.values() if job.state is JobState.RUNNING]

@@ -136,6 +136,7 @@ def describe_schedule(status: views.BackupStatus) -> str:
     if not status.every_s:
         return ""
     at = f" at {status.at} {status.time_zone or 'UTC'}" if status.at else ""
+    at = f" on {status.weekday}{at}" if status.weekday else at
     counts = ((name.removeprefix("keep_"), getattr(status, name)) for name in KEEP_MEMBERS)
     kept = [f"the last {n}" if name == "last" else f"{n} {name}" for name, n in counts if n]
     return f"every {format_interval(status.every_s)}{at}, keeping {', '.join(kept) or 'all'}"

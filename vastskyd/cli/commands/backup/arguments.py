@@ -1,12 +1,18 @@
 """Defines the options and arguments that the backup commands share."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
 from vastskyd.cli.completion import backup_target_names, volume_names
 from vastskyd.cli.options import not_empty, option
+from vastskyd.model.api import requests, views
+from vastskyd.model.errors import NotFoundError, VastskyError
+
+if TYPE_CHECKING:
+    from vastskyd.cli.client import Client
 
 F = TypeVar("F", bound=Callable[..., Any])
 N = TypeVar("N", str, tuple[str, ...], str | None)
@@ -22,6 +28,36 @@ def target_option(name: str, default_text: str) -> Callable[[F], F]:
 
 to_option = target_option("--to", "the volume's or the cluster's only target")
 from_option = target_option("--from", "the cluster's only target")
+label_option = option(
+    "--label", "labels", multiple=True, metavar="LABEL",
+    help="Also select the volumes that now have this label. If repeated, they must have all.",
+)  # fmt: skip
+
+
+def selected(client: "Client", names: tuple[str, ...], labels: tuple[str, ...]) -> dict[str, bool]:
+    """Returns the volumes with these names or labels, and whether each is the index of a store.
+    A store stands for its index and then its sets, unless a volume has its name."""
+    if not (names or labels):
+        raise click.UsageError("name a volume or an object store, or use --label")
+    found: dict[str, bool] = {}
+    for name in names:
+        found |= _parts(client, name) or {name: found.get(name, False)}
+    if labels:
+        volumes = client.ask(requests.ListVolumes(labels=labels, brief=True), views.VolumeList)
+        if not volumes.volumes:
+            raise NotFoundError(f"no volume has the label {' and '.join(labels)}")
+        found |= {each.name: False for each in volumes.volumes if each.name not in found}
+    return dict(sorted(found.items(), key=lambda each: not each[1]))
+
+
+def _parts(client: "Client", name: str) -> dict[str, bool]:
+    with suppress(VastskyError):  # the request for the name reports it
+        try:
+            client.ask(requests.ListVolumes(volume=name), views.VolumeList)
+        except NotFoundError:
+            for store in client.ask(requests.ListStores(store=name), views.StoreList).stores:
+                return {each.volume: not each.id for each in (store.index, *store.sets)}
+    return {}
 
 
 def backup_name(ctx: click.Context, param: click.Parameter, value: N) -> N:

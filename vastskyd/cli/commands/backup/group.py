@@ -11,6 +11,8 @@ from vastskyd.cli.batch import Batch
 from vastskyd.cli.commands.backup.arguments import (
     backup_name,
     from_option,
+    label_option,
+    selected,
     target_option,
     to_option,
     volume_argument,
@@ -23,7 +25,14 @@ from vastskyd.cli.commands.backup.target import target as target_group
 from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, this_head
 from vastskyd.cli.completion import backup_names, head_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.job_wait import check_request, run_in_sequence, start_job, start_jobs
+from vastskyd.cli.job_wait import (
+    ask_job,
+    check_request,
+    run_in_sequence,
+    start_job,
+    start_jobs,
+    wait_visibly,
+)
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
@@ -41,6 +50,7 @@ from vastskyd.cli.output.watch import print_answer, watch_option
 from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import joined
+from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import COPIES_MAX
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import NodeId
@@ -67,7 +77,8 @@ backup.add_command(extract)
 
 
 @backup.command()
-@volumes_argument()
+@volumes_argument(required=False)
+@label_option
 @to_option
 @option("--full", field=requests.CreateBackup.full, is_flag=True)
 @change_options
@@ -77,11 +88,12 @@ def create(
     volumes: tuple[str, ...],
     target: str | None,
     full: bool,
+    labels: tuple[str, ...],
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
 ) -> None:
-    """Back up one or more volumes now.
+    """Back up one or more volumes or object stores now.
 
     The volumes may be in use or detached. After the first backup to a target, only changed blocks
     are read, but each backup can be restored and deleted independently of the others. Like
@@ -93,16 +105,24 @@ def create(
       vastskyctl backup create data
       vastskyctl backup create data mail --to nas
 
-    With --json: Job; JobList for several volumes.
+    With --json: Job; JobList for several volumes, a store or a label.
     \f
     The volume's head reads a snapshot, which it keeps as the base of the next backup. A head runs
-    one backup at a time. After Ctrl-C the job continues; `job cancel` stops it.
+    one backup at a time. After Ctrl-C the job continues; `job cancel` stops it. The sets of a store
+    start once its index is being copied, which the command awaits even with --no-wait.
     """
-    changes = {
-        name: requests.CreateBackup(volume=name, target=target or "", full=full) for name in volumes
-    }
+    request = partial(requests.CreateBackup, target=target or "", full=full)
     with connect() as client:
-        start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)
+        found = selected(client, volumes, labels)
+
+        def await_index(name: str, job: Job) -> None:
+            if found[name]:
+                wait_visibly(client, job, as_json=as_json,
+                             until=lambda: ask_job(client, job.id).total_bytes > 0)  # fmt: skip
+
+        changes = options.apply_each({name: request(volume=name) for name in found})
+        start_jobs(client, changes, as_json=as_json, no_wait=no_wait, always_list=bool(labels),
+                   started=await_index)  # fmt: skip
 
 
 @backup.command("list")
@@ -151,7 +171,7 @@ def status(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
     """Show the backup schedules and the last results, without contacting the targets.
 
     The state `retained` marks the backups of a volume that was deleted, is no longer backed up to
-    the target, or belongs to another cluster.
+    the target, or belongs to another cluster. Volumes without a schedule are named at the end.
 
     \b
     Example:
@@ -162,6 +182,11 @@ def status(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
     with connect() as client:
         ask = partial(_ask_volumes, client, volumes)
         print_answer(ask, print_statuses, as_json=as_json, watch=watch)
+        if not (volumes or as_json or watch):
+            found = client.ask(requests.ListVolumes(brief=True), views.VolumeList).volumes
+            names = [v.name for v in found if not (v.origin or any(b.every_s for b in v.backups))]
+            if names:
+                say(f"volumes without a backup schedule: {', '.join(names)}", err=True)
 
 
 def _ask_volumes(client: "Client", names: tuple[str, ...]) -> views.BackupOverview:

@@ -7,10 +7,15 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 import msgspec
 
-from vastskyd.cli.commands.backup.arguments import to_option, volume_argument
+from vastskyd.cli.commands.backup.arguments import (
+    label_option,
+    selected,
+    to_option,
+    volumes_argument,
+)
 from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.connect import connect
-from vastskyd.cli.job_wait import print_accepted
+from vastskyd.cli.job_wait import print_accepted, send_settings
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
@@ -43,11 +48,12 @@ def _keep_options(command: F) -> F:
 
 
 @click.command()
-@volume_argument()
+@volumes_argument(required=False)
+@label_option
 @to_option
 @option("--every", "every_s", metavar="TIME", callback=optional_duration_s,
         help="The interval between backups, such as 6h or 1d; at least 5m.")  # fmt: skip
-@option("--at", field=requests.SetBackupSchedule.at, metavar="HH:MM")
+@option("--at", field=requests.SetBackupSchedule.at, metavar="'[DAY] HH:MM'")
 @option("--time-zone", metavar="ZONE", help="The time zone of --at, such as Europe/Berlin.",
         default_text="this host's")  # fmt: skip
 @_keep_options
@@ -58,14 +64,15 @@ def _keep_options(command: F) -> F:
 @change_options
 @json_option
 def schedule(
-    volume: str,
+    volumes: tuple[str, ...],
+    labels: tuple[str, ...],
     target: str | None,
     off: bool,
     options: RequestOptions,
     as_json: bool,
     **settings: float | str | None,
 ) -> None:
-    """Back up a volume regularly, and delete old backups.
+    """Back up volumes or object stores regularly, and delete old backups.
 
     A volume can have one schedule for each target. For an existing schedule, only the given
     settings change. A scheduled backup is kept if any of the keep options selects it, and all are
@@ -76,8 +83,9 @@ def schedule(
       vastskyctl backup schedule data --every 1d --at 02:00 --keep-daily 7
       vastskyctl backup schedule data --to cloud --every 6h --keep-last 8
       vastskyctl backup schedule data --to cloud --off
+      vastskyctl backup schedule --label db --every 7d --at 'Sun 02:00'
 
-    With --json: VolumeView.
+    With --json: VolumeView; VolumeList for several volumes, a store or a label.
     """
     given: dict[str, Any] = {name: each for name, each in settings.items() if each is not None}
     if given.get("full_every_s") == 0:
@@ -86,18 +94,22 @@ def schedule(
         raise click.UsageError("--off cannot be combined with settings")
     if not (off or given):
         raise click.UsageError("use --every to set a schedule; `backup status` shows schedules")
-    request = requests.SetBackupSchedule(volume=volume, target=target or "", every_s=0.0)
     with connect() as client:
+        changes = {
+            name: requests.SetBackupSchedule(volume=name, target=target or "", every_s=0.0)
+            for name in selected(client, volumes, labels)
+        }
         if not off and given.get("every_s") != 0:
-            request = _with_settings(client, request, given)
-        client.ask(options.apply(request), requests.Done)
+            changes = {name: _with_settings(client, each, given) for name, each in changes.items()}
+        send_settings(client, options.apply_each(changes), ())
         if options.dry_run:
             print_accepted(as_json=as_json)
             return
-        view = ask_volume(client, volume)
+        found = tuple(ask_volume(client, name) for name in changes)
     if as_json:
-        print_json(view)
-    else:
+        print_json(views.VolumeList(volumes=found) if labels or found[1:] else found[0])
+        return
+    for view, request in zip(found, changes.values(), strict=True):
         _report(view, request)
 
 

@@ -15,6 +15,7 @@ from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
     find_target,
+    index_plan,
     names_of,
     namesakes,
     plan_of,
@@ -26,7 +27,15 @@ from vastskyd.manager.features.backups.state import (
     usable_heads,
     volumes_with_plans,
 )
-from vastskyd.manager.features.backups.times import DAY_S, find_zone, first_time_s, next_time_s
+from vastskyd.manager.features.backups.times import (
+    DAY_S,
+    WEEK_S,
+    WEEKDAYS,
+    find_zone,
+    first_time_s,
+    next_time_s,
+    weekday_of,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
@@ -73,7 +82,7 @@ EVERY_MIN_S = 300.0
 EVERY_MAX_S = 366 * DAY_S
 KEEP_MAX = 10_000
 _OPENING_MAX = 2
-_TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])")
+_TIME_OF_DAY = re.compile(r"(?:([A-Za-z]{3,9}),? +)?([01]?[0-9]|2[0-3]):([0-5][0-9])(?::00)?")
 _ZONE = re.compile(r"([A-Za-z0-9_+-]{1,30}(/[A-Za-z0-9_+-]{1,30}){0,2})?")
 # In the sandbox of vastsky-backup-job@.service these are private, read-only or inaccessible.
 _UNUSABLE_FOLDERS = (
@@ -215,13 +224,17 @@ def create_backup(context: PlanningContext, request: requests.CreateBackup) -> J
 
 def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) -> None:
     volume = context.records.volume(request.volume)
-    schedule = _schedule(context, request) if request.every_s else None
     target = _target_for(context, volume, request.target).name
+    old = results_of(context, volume.id, target).schedule
+    schedule = _schedule(context, request, weekday_of(old)) if request.every_s else None
     plan, what = BackupPlan(target=target), "no longer backed up"
     if schedule is not None:
         _check_targets(context, volume, target)
         plan = results_of(context, volume.id, target)
-        old = plan.schedule or schedule
+        index = index_plan(context, volume, target).schedule
+        if index and _times(index) == _times(schedule):  # a set is due together with its index
+            schedule = msgspec.structs.replace(schedule, first_s=index.first_s)
+        old = old or schedule
         schedule = msgspec.structs.replace(
             old if _times(old) == _times(schedule) else schedule,
             keep=schedule.keep,
@@ -238,8 +251,8 @@ def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) 
         context.event(Severity.INFO, "backup-schedule-set", volume.id, message)
 
 
-def _times(schedule: BackupSchedule) -> tuple[float, str, str]:
-    return schedule.every_s, schedule.at, schedule.time_zone
+def _times(schedule: BackupSchedule) -> tuple[float, str, str, str]:
+    return schedule.every_s, schedule.at, schedule.time_zone, weekday_of(schedule)
 
 
 def _check_interval(every_s: float, between: str) -> None:
@@ -248,7 +261,9 @@ def _check_interval(every_s: float, between: str) -> None:
         raise InvalidError(message, hint="ask for 5m to 366d")
 
 
-def _schedule(context: PlanningContext, request: requests.SetBackupSchedule) -> BackupSchedule:
+def _schedule(
+    context: PlanningContext, request: requests.SetBackupSchedule, weekday: str
+) -> BackupSchedule:
     _check_interval(request.every_s, "backups")
     _check_interval(request.full_every_s, "full reads")
     counts = {each: getattr(request, f"keep_{each}") for each in Keep.__struct_fields__}
@@ -260,18 +275,22 @@ def _schedule(context: PlanningContext, request: requests.SetBackupSchedule) -> 
     if not request.at:
         return schedule
     match = _TIME_OF_DAY.fullmatch(request.at)
-    if match is None:
-        raise InvalidError(f"{request.at[:40]!r} is not a time of day", hint="write 02:00 or 23:30")
+    if match is None or not any(each.startswith((match[1] or "").title()) for each in WEEKDAYS):
+        hint = "write 02:00, or 'Sun 23:30' for a weekly schedule"
+        raise InvalidError(f"{request.at[:40]!r} is not a time of day", hint=hint)
+    if match[1] and every_s % WEEK_S:
+        raise InvalidError("a weekday needs an interval of whole weeks", hint="use --every 7d")
+    weekday = "" if every_s % WEEK_S else (match[1] or weekday).title()
     zone = find_zone(request.time_zone) if _ZONE.fullmatch(request.time_zone) else None
     if zone is None:
         raise InvalidError(
             f"the manager does not know the time zone {request.time_zone[:100]!r}",
             hint="`timedatectl list-timezones` lists the names",
         )
-    at = time(int(match[1]), int(match[2]))
+    at = time(int(match[2]), int(match[3]))
     schedule = msgspec.structs.replace(
         schedule,
-        first_s=first_time_s(at, zone, context.wall_s),
+        first_s=first_time_s(at, zone, context.wall_s, weekday),
         at=at.isoformat("minutes"),
         time_zone=request.time_zone,
     )

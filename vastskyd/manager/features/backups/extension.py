@@ -39,6 +39,7 @@ BACKUPS = Extension[PlanningContext](
     has_work=schedule.has_backup_work,
     check_request=guards.check_backups,
     check_deletion=guards.check_not_backed_up,
+    on_created=schedule.inherit_schedules,
     on_deleted=state.retain_plans,
     on_data_changed=bases.require_full_backups,
     volume_spec=standbys.working_spec,

@@ -7,9 +7,9 @@ import msgspec
 from vastskyd.manager.features.backups.results import record_failure
 from vastskyd.manager.features.backups.snapshots import has_backup_devices_in_use, start_backup
 from vastskyd.manager.features.backups.standbys import is_update_due
-from vastskyd.manager.features.backups.state import backup_in_progress, put_plan
+from vastskyd.manager.features.backups.state import backup_in_progress, index_plan, put_plan
 from vastskyd.manager.features.backups.times import is_ahead, is_due, next_time_s
-from vastskyd.manager.features.objects.state import part_of
+from vastskyd.manager.features.objects.state import part_of, store_of
 from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Operation
@@ -50,6 +50,7 @@ def start_due_backups(context: PlanningContext) -> None:
         has_place = part_of(volume) or started[head] < (_PER_HEAD if head else _DETACHED_MAX)
         if (
             has_place
+            and not _awaits_index(context, volume, target)
             and _is_readable(context, volume, head)
             and backup_in_progress(context, volume_id, target) is None
             and not context.has_started_enough(volume_id)
@@ -57,6 +58,22 @@ def start_due_backups(context: PlanningContext) -> None:
             context.started.add(f"backup of {volume_id}")
             started[head] += 1
             _start(context, volume, plan, schedule)
+
+
+def _awaits_index(context: PlanningContext, volume: Volume, target: str) -> bool:
+    """Returns whether the volume is a set of a store whose index is about to get its snapshot."""
+    store = store_of(context.records, volume)
+    if store is None or not is_due(index_plan(context, volume, target), context.wall_s):
+        return False
+    task, pool = backup_in_progress(context, store.id, target), store.index.pool
+    return not (task and pool) or any(step.number == task.work.device for step in pool.steps)
+
+
+def inherit_schedules(context: PlanningContext, volume: Volume) -> None:
+    """Gives a new set the schedules of its index, whose backups are incomplete without it."""
+    for target in context.records.backup_targets.keys() - {plan.target for plan in volume.backups}:
+        if schedule := index_plan(context, volume, target).schedule:
+            put_plan(context, volume.id, BackupPlan(target=target, schedule=schedule))
 
 
 def _is_readable(context: PlanningContext, volume: Volume, head: NodeId) -> bool:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import msgspec
 
+from vastskyd.manager.features.objects.state import store_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.backups import (
     REPOSITORIES_MAX,
@@ -85,6 +86,13 @@ def results_of(context: PlanningContext, volume_id: str, target: str) -> BackupP
     known = context.records.backup_targets.get(target)
     found = (e.results for e in (known.retained if known else ()) if e.volume == volume_id)
     return next(found, BackupPlan(target=target))
+
+
+def index_plan(context: PlanningContext, volume: Volume, target: str) -> BackupPlan:
+    """Returns the plan of an object store's index if the volume is one of its sets."""
+    store = store_of(context.records, volume)
+    plan = plan_of(store.index, target) if store and store.id != volume.id else None
+    return plan or BackupPlan(target=target)
 
 
 def change_results(

@@ -19,6 +19,7 @@ from vastskyd.manager.features.backups.snapshots import no_base, older_head
 from vastskyd.manager.features.backups.standbys import with_working_copy
 from vastskyd.manager.features.backups.state import (
     RESTORE_STEPS,
+    index_plan,
     may_share_repository,
     pending_restore,
     plan_of,
@@ -31,7 +32,6 @@ from vastskyd.manager.features.backups.state import (
     usable_heads,
 )
 from vastskyd.manager.features.backups.times import lag_s
-from vastskyd.manager.features.objects.state import store_of
 from vastskyd.manager.rules.attachment.attach import begin_attachment, is_interrupted
 from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
 from vastskyd.manager.state.absences import awaits_storage_host
@@ -333,8 +333,7 @@ def _prepare_backup(
     work = msgspec.structs.replace(task.work, base=0 if is_full else plan.base)
     if work.keep is not None:
         work = msgspec.structs.replace(work, keep=_retention(context, task, volume))
-    store = store_of(context.records, volume)
-    index = None if store is None else results_of(context, store.id, plan.target).schedule
+    index = index_plan(context, volume, plan.target).schedule
     if index is not None and plan.schedule is not None:
         work = msgspec.structs.replace(work, lag_s=lag_s(index, plan.schedule, context.wall_s))
     return task, work

@@ -8,6 +8,8 @@ from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Origin
 
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
+WEEK_S = 7 * DAY_S
+WEEKDAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 _RETRY_FIRST_S = 300.0
 _RETRY_MAX_S = 6 * HOUR_S
 
@@ -20,10 +22,19 @@ def find_zone(name: str) -> tzinfo | None:
         return None
 
 
-def first_time_s(at: time, zone: tzinfo, wall_s: float) -> float:
-    """Returns when it is next this time of day."""
+def first_time_s(at: time, zone: tzinfo, wall_s: float, weekday: str = "") -> float:
+    """Returns when it is next this time of day, on a weekday whose name begins with `weekday`."""
     today = datetime.combine(datetime.fromtimestamp(wall_s, zone).date(), at, zone)
-    return (today if today.timestamp() > wall_s else today + timedelta(days=1)).timestamp()
+    days = (today + timedelta(days=count) for count in range(len(WEEKDAYS) + 1))
+    times = (day.timestamp() for day in days if WEEKDAYS[day.weekday()].startswith(weekday))
+    return next(each for each in times if each > wall_s)
+
+
+def weekday_of(schedule: BackupSchedule | None) -> str:
+    if schedule is None or not schedule.at or schedule.every_s % WEEK_S:
+        return ""
+    first = datetime.fromtimestamp(schedule.first_s, find_zone(schedule.time_zone) or UTC)
+    return WEEKDAYS[first.weekday()][:3]
 
 
 def next_time_s(schedule: BackupSchedule, wall_s: float) -> float:

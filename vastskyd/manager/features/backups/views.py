@@ -15,7 +15,7 @@ from vastskyd.manager.features.backups.state import (
     unprotected_successor,
     volumes_with_plans,
 )
-from vastskyd.manager.features.backups.times import is_late, is_outdated, next_attempt_s
+from vastskyd.manager.features.backups.times import is_late, is_outdated, next_attempt_s, weekday_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListBackupTargets
@@ -119,6 +119,7 @@ def _status(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Backu
         target=plan.target,
         every_s=schedule.every_s,
         at=schedule.at,
+        weekday=weekday_of(schedule),
         time_zone=schedule.time_zone,
         keep_last=schedule.keep.last,
         keep_hourly=schedule.keep.hourly,

@@ -69,7 +69,8 @@ class SetBackupSchedule(ChangeRequest):
     target: str = ""
     """The target's name. API: Empty for the volume's or the cluster's only target."""
     at: str = ""
-    """The time of day of the first backup, as HH:MM. Without it, the first backup starts now."""
+    """The time of day of the first backup, as HH:MM, or as `Sun 02:00` if the interval is whole
+    weeks. Without it, the first backup starts now."""
     time_zone: str = ""
     """The time zone of `at`, such as `Europe/Berlin`. API: Empty for UTC."""
     keep_last: int = 0

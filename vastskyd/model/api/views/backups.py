@@ -114,7 +114,7 @@ class OriginView(Record):
 class BackupStatus(Record):
     """The schedule and the last results of a volume's backups to one target."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"full_every_s": 3, "last_full_s": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"full_every_s": 3, "last_full_s": 3, "weekday": 3}
 
     target: str
     """The target's name."""
@@ -166,3 +166,5 @@ class BackupStatus(Record):
     """The interval after which a backup reads all data again."""
     last_full_s: PointInTime = 0.0
     """When a backup last read all data; 0 if it is not known."""
+    weekday: str = ""
+    """The day of `at`, such as `Sun`, if the interval is whole weeks."""
