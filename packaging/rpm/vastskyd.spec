@@ -83,6 +83,21 @@ This package contains vastsky-objects, which serves a directory through the S3
 and SpreadOSD protocols, without root or a cluster. In a cluster, the heads of
 an object store need it, and those of its index also need PostgreSQL.
 
+%package -n vastsky-csi
+Summary:        Cluster block storage: CSI driver for Kubernetes and Nomad
+Requires:       python3-grpcio
+Requires:       python3-protobuf
+Requires:       python3-vastskyd = %{version}-%{release}
+Requires:       vastskyd
+Recommends:     xfsprogs
+
+%description -n vastsky-csi
+Vastsky turns the disks of ordinary servers into logical volumes, mirrored over
+several storage servers and rebuilt automatically after a failure.
+
+This package contains the Container Storage Interface driver, which provides
+volumes to Kubernetes and Nomad. Install it on every node.
+
 %package -n vastsky-libvirt
 Summary:        Cluster block storage: libvirt hook
 Requires:       python3-vastskyd = %{version}-%{release}
@@ -153,8 +168,8 @@ install -d %{buildroot}%{_docdir}/%{name}/metrics
 ln -s ../reference/metrics/alerts.yaml ../reference/metrics/dashboard.json %{buildroot}%{_docdir}/%{name}/metrics
 
 %check
-# The object store's dependencies are optional.
-%pyproject_check_import -e 'vastskyd.objects.*'
+# The dependencies of the object store and the CSI driver are optional.
+%pyproject_check_import -e 'vastskyd.objects.*' -e 'vastskyd.drivers.csi.*'
 
 # Only vastskyd itself is enabled and, after an upgrade, restarted: the export units are the data
 # path. File triggers reload systemd, udev and D-Bus. Removal, but not an upgrade, is refused on a
@@ -171,6 +186,15 @@ fi
 
 %postun
 %systemd_postun_with_restart vastskyd.service
+
+%post -n vastsky-csi
+%systemd_post vastsky-csi.service
+
+%preun -n vastsky-csi
+%systemd_preun vastsky-csi.service
+
+%postun -n vastsky-csi
+%systemd_postun_with_restart vastsky-csi.service
 
 # libvirt looks for hooks only when it starts or reloads. Neither affects running guests.
 %post -n vastsky-libvirt
@@ -191,6 +215,7 @@ done
 %ghost %missingok %dir %{_rundir}/vastsky
 %ghost %missingok %dir %{_rundir}/vastsky/export
 %{_unitdir}/vastsky*
+%exclude %{_unitdir}/vastsky-csi.service
 %{_udevrulesdir}/*-vastsky.rules
 %{_datadir}/dbus-1/interfaces/org.vastsky.Vastsky1.xml
 %{_datadir}/dbus-1/system-services/org.vastsky.Vastsky1.service
@@ -219,6 +244,12 @@ done
 %{fish_completions_dir}/vastsky-objects.fish
 %{zsh_completions_dir}/_vastsky-objects
 %{_mandir}/man1/vastsky-objects.1*
+
+%files -n vastsky-csi
+%license LICENSE
+%{_bindir}/vastsky-csi
+%{_unitdir}/vastsky-csi.service
+%{_mandir}/man8/vastsky-csi.8*
 
 %files -n vastsky-libvirt
 %license LICENSE

@@ -12,6 +12,7 @@ TOOL_LIMIT_S = 300
 MAN_PAGES = Path(__file__).resolve().parents[2] / "docs/man"
 TOUCHED_UNITS = {
     "vastskyd": {"vastskyd.service"},
+    "vastsky-csi": {"vastsky-csi.service"},
     "vastsky-libvirt": {"libvirtd.service", "virtqemud.service"},
 }
 """The units that a package's scripts may start, stop or reload."""
@@ -48,7 +49,12 @@ def tool(*command: str | Path, may_fail: bool = False) -> str:
 
 def all_debs(debs: tuple[Path, ...]) -> tuple[Path, ...]:
     """Adds the optional packages, which the guests do not get."""
-    optional = ("cockpit-vastsky_*.deb", "vastsky-objects_*.deb", "vastsky-libvirt_*.deb")
+    optional = (
+        "cockpit-vastsky_*.deb",
+        "vastsky-objects_*.deb",
+        "vastsky-libvirt_*.deb",
+        "vastsky-csi_*.deb",
+    )
     return (*debs, *(deb for pattern in optional for deb in debs[0].parent.glob(pattern)))
 
 

@@ -29,6 +29,7 @@ SPLIT = "0.2.0~"
 """Since then there are several; before there was one that had it all."""
 PAGES = "cockpit-vastsky"
 OBJECTS = "vastsky-objects"
+CSI = "vastsky-csi"
 HOOK = "vastsky-libvirt"
 FOR_THE_CLIENT = {"reference/json.md", "reference/limits.md"}
 
@@ -159,7 +160,7 @@ def test_dbus_man_page_is_complete(debs: tuple[Path, ...]) -> None:
 
 
 def test_split_packages_break_and_replace_the_old_one(packages: dict[str, Package]) -> None:
-    for name in packages.keys() - {"vastskyd", PAGES, OBJECTS, HOOK}:
+    for name in packages.keys() - {"vastskyd", PAGES, OBJECTS, CSI, HOOK}:
         fields = packages[name].fields
         assert fields["Breaks"] == fields["Replaces"] == f"vastskyd (<< {SPLIT})"
 

@@ -170,6 +170,6 @@ new number, *org.vastsky.Vastsky2*.
 
 SEE_ALSO = (
     "**vastskyd**(8), **vastskyctl**(1), **vastskyd.toml**(5), **vastsky-attach**(7),"
-    " **vastsky-objects**(1), **vastsky-libvirt-hook**(1), **busctl**(1),"
+    " **vastsky-objects**(1), **vastsky-libvirt-hook**(1), **vastsky-csi**(8), **busctl**(1),"
     " **gdbus**(1), **polkit**(8)"
 )

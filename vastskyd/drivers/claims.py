@@ -30,6 +30,7 @@ RELEASE_TIMEOUT_S: Final = 30.0
 DEAD_AFTER_S: Final = 30.0
 """How long a host must be unreachable before it loses a volume. A restart of its daemon, or of the
 manager, takes less, and must not let a second start kill a running guest."""
+_NOTICE_S = 15.0  # for how long a dead host may still be shown as online
 _POLL_S = 0.5
 _JOB_WAIT_S = 2.0
 _DETACHING = AttachmentState.DETACHING.value
@@ -52,13 +53,21 @@ class _NotYetError(Exception):
     """The attempt should be repeated. The text says what it waits for."""
 
 
-async def claim(host: Host, volume: str, *, migrating: bool = False, beside: bool = False) -> None:
+async def claim(
+    host: Host,
+    volume: str,
+    *,
+    migrating: bool = False,
+    beside: bool = False,
+    take_idle: bool = True,
+) -> None:
     """Attaches the volume to this host, and waits for its device.
 
     Other hosts keep it if its guest is `migrating` to this one, or if it is a shared volume and may
-    be used `beside` them. Otherwise raises BusyError if one of them uses it.
+    be used `beside` them. Otherwise raises BusyError if one of them uses it, or, without
+    `take_idle`, has it attached.
     """
-    attempt = partial(_claim, host, volume, migrating=migrating, beside=beside)
+    attempt = partial(_claim, host, volume, migrating=migrating, beside=beside, take_idle=take_idle)
     await _retry(attempt, _deadline(CLAIM_TIMEOUT_S), f"volume {volume} was not attached")
 
 
@@ -77,8 +86,23 @@ async def release(host: Host, volumes: Iterable[str], *, wait: bool) -> None:
         raise errors[0]
 
 
+async def detach(host: Host, volume: str) -> None:
+    """Detaches the volume from this host. Raises BusyError if it is in use."""
+    attempt = partial(_release, host, volume, wait=True)
+    await _retry(attempt, _deadline(RELEASE_TIMEOUT_S), f"volume {volume} was not detached")
+
+
+async def complete(host: Host, request: requests.JobRequest, failure: str) -> None:
+    """Sends a request that can be repeated, and waits for its job."""
+
+    async def attempt(deadline_s: float) -> None:
+        await _finish(host, await _start(host, request), deadline_s)
+
+    await _retry(attempt, _deadline(CLAIM_TIMEOUT_S), failure)
+
+
 async def _claim(
-    host: Host, volume: str, deadline_s: float, *, migrating: bool, beside: bool
+    host: Host, volume: str, deadline_s: float, *, migrating: bool, beside: bool, take_idle: bool
 ) -> None:
     me, view = await _name(host), await _view(host, volume)
     if view.service is not None:
@@ -88,12 +112,12 @@ async def _claim(
         )
     if view.state is VolumeState.CREATING:
         raise _NotYetError("it is still being created")
-    holders = _holders(view)
+    holders = holders_of(view)
     if holders.pop(me, "") == _DETACHING:
         raise _NotYetError("it is detaching on this host")
     also = (migrating and bool(holders)) or (beside and view.shared)
     for node, state in () if also else holders.items():
-        await _take_from(host, view, node, state, deadline_s)
+        await _take_from(host, view, node, state, deadline_s, take_idle=take_idle)
     try:
         job = await _start(host, requests.AttachVolume(volume=view.id, head=me, also=also))
     except BusyError as error:  # it has changed hands since the view
@@ -103,7 +127,7 @@ async def _claim(
         raise _NotYetError("its device has not appeared")
 
 
-def _holders(view: views.VolumeView) -> dict[str, str]:
+def holders_of(view: views.VolumeView) -> dict[str, str]:
     """Returns the hosts that have the volume, each with the state of its attachment."""
     if view.users:
         return {user.node: user.state for user in view.users}
@@ -113,7 +137,7 @@ def _holders(view: views.VolumeView) -> dict[str, str]:
 
 
 async def _take_from(
-    host: Host, view: views.VolumeView, node: str, state: str, deadline_s: float
+    host: Host, view: views.VolumeView, node: str, state: str, deadline_s: float, *, take_idle: bool
 ) -> None:
     """Returns when an attach may take the volume from the node. A host that has rebooted still has
     the disks of its guests, and a detach shows whether they are open."""
@@ -124,7 +148,9 @@ async def _take_from(
         return
     if state == _DETACHING:
         raise _NotYetError(f"it is detaching on {node}")
-    if not view.for_guest:
+    if not take_idle and _deadline(CLAIM_TIMEOUT_S - _NOTICE_S) < deadline_s:
+        raise _NotYetError(f"it is attached on {node}")
+    if not (view.for_guest and take_idle):
         raise BusyError(
             f"volume {view.name} is attached on {node}",
             hint=f"if it is unused there, run `vastskyctl volume detach {view.name} --from {node}`",
@@ -139,7 +165,7 @@ async def _take_from(
 
 async def _release(host: Host, volume: str, deadline_s: float, *, wait: bool) -> None:
     me, view = await _name(host), await _view(host, volume)
-    if view.service is None and me in _holders(view):
+    if view.service is None and me in holders_of(view):
         job = await _start(host, requests.DetachVolume(volume=view.id, head=me))
         if wait:
             await _finish(host, job, deadline_s)

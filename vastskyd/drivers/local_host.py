@@ -1,6 +1,10 @@
 """Connects a driver to this host's vastskyd."""
 
+import asyncio
 import os
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from vastskyd.cli.client import Client
@@ -11,6 +15,9 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 
 A = TypeVar("A", bound=Record)
+T = TypeVar("T")
+
+_THREADS = 32  # vastskyd accepts 64 concurrent calls from a user
 
 
 class LocalHost:
@@ -20,8 +27,11 @@ class LocalHost:
         self._client = client
         self._name = NodeId("")
 
+    async def _call(self, work: Callable[[Client], T]) -> T:
+        return work(self._client)
+
     async def name(self) -> NodeId:
-        self._name = self._name or this_head(self._client)
+        self._name = self._name or await self._call(this_head)
         if not self._name:
             raise InvalidError(
                 "this host is not in a cluster", hint="join one with `vastskyctl join TOKEN`"
@@ -29,7 +39,25 @@ class LocalHost:
         return self._name
 
     async def ask(self, request: Record, answer: type[A]) -> A:
-        return self._client.ask(request, answer)
+        return await self._call(lambda client: client.ask(request, answer))
 
     def has_device(self, volume: str) -> bool:
         return os.path.exists(volume_device(volume))
+
+
+class _Connections(threading.local):
+    def __init__(self) -> None:
+        self.client = Client(may_start=False)  # an administrator may have stopped vastskyd
+
+
+class ThreadedHost(LocalHost):
+    """Makes its calls in threads, each with its own connection."""
+
+    def __init__(self) -> None:
+        self._connections = _Connections()
+        self._threads = ThreadPoolExecutor(_THREADS)
+        super().__init__(self._connections.client)
+
+    async def _call(self, work: Callable[[Client], T]) -> T:
+        loop = asyncio.get_running_loop()
+        return await loop.run_in_executor(self._threads, lambda: work(self._connections.client))

@@ -11,18 +11,23 @@ class Mount(msgspec.Struct, frozen=True):
     id: int
     number: str
     point: str
+    root: str
+    kind: str
+    readonly: bool
 
 
 def read_mounts(mountinfo: str) -> list[Mount]:
     """
     >>> read_mounts("36 35 98:0 /mnt1 /mnt\\\\0402 rw,noatime master:1 - ext3 /dev/root rw")
-    [Mount(id=36, number='98:0', point='/mnt 2')]
+    [Mount(id=36, number='98:0', point='/mnt 2', root='/mnt1', kind='ext3', readonly=False)]
     """
     mounts = []
     for line in mountinfo.splitlines():
         fields = line.split()
-        if len(fields) > 4 and fields[0].isdigit():
-            mounts.append(Mount(int(fields[0]), fields[2], _unescape(fields[4])))
+        if len(fields) > 5 and fields[0].isdigit():
+            point, root = _unescape(fields[4]), _unescape(fields[3])
+            kind, readonly = line.partition(" - ")[2].partition(" ")[0], fields[5].startswith("ro")
+            mounts.append(Mount(int(fields[0]), fields[2], point, root, kind, readonly))
     return mounts
 
 

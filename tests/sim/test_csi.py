@@ -1,0 +1,222 @@
+"""Tests the CSI driver's guarantees in the simulated cluster."""
+
+import asyncio
+import itertools
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.drivers.csi_client import BLOCK, MOUNT, SHARED, new_volume, request_for
+from tests.sim import shapes
+from tests.sim.cluster import SimCluster
+from tests.sim.hypervisors import SimHost
+from tests.sim.sharing import HEADS, TWO_HOSTS
+from vastskyd.drivers.csi.catalog import CLUSTER_KEY, NODE_KEY, UNFORMATTED_LABEL
+from vastskyd.drivers.csi.controller import Controller
+from vastskyd.drivers.csi.devices import Devices
+from vastskyd.drivers.csi.node import Node
+from vastskyd.drivers.csi.service import Service, status_of
+from vastskyd.model import errors
+from vastskyd.model.api import requests
+from vastskyd.model.units import GIB, MIB
+
+Run = Callable[..., None]
+STAGING = {"staging_target_path": "/nonexistent/staging"}
+
+
+class Driver(SimHost):
+    """One host's driver. It loses the answer to its request number `fails_at`."""
+
+    def __init__(self, cluster: SimCluster, host: str, folder: Path) -> None:
+        super().__init__(cluster, host)
+        self.marker, self.fails_at, self.asked = folder / host, 0, 0
+        self.node = Node(self, Devices(folder), self.marker)
+        self._service = Service(Controller(self), self.node)
+
+    async def ask(self, request: Any, answer: Any) -> Any:
+        found = await super().ask(request, answer)
+        self.asked += 1
+        if self.asked == self.fails_at:
+            raise errors.FailedError("interrupted")
+        return found
+
+    async def __call__(self, method: str, **fields: Any) -> Any:
+        return await self._service.call(method, request_for(method, fields))
+
+    async def create(self, name: str, capability: Any = BLOCK, **more: Any) -> Any:
+        return await self("CreateVolume", **new_volume(name, capability, **more))
+
+    async def stage(self, name: str = "v", capability: Any = BLOCK) -> None:
+        await self("NodeStageVolume", volume_id=name, volume_capability=capability, **STAGING)
+
+
+@pytest.fixture
+def run(tmp_path: Path) -> Run:
+    def run(body: Any, shape: Any = HEADS) -> None:
+        async def main(cluster: SimCluster) -> None:
+            await body(cluster, Driver(cluster, "h1", tmp_path), Driver(cluster, "h2", tmp_path))
+
+        shapes.simulate(main, lambda: SimCluster(1, shape, disk_bytes=8 * GIB))
+
+    return run
+
+
+def restoring(answer: Any) -> dict[str, Any]:
+    source = {"snapshot": {"snapshot_id": answer["snapshot"]["snapshot_id"]}}
+    return {"volume_content_source": source}
+
+
+@pytest.mark.parametrize("points", [3, pytest.param(None, marks=pytest.mark.long)])
+def test_interrupted_and_repeated_calls_leak_nothing(run: Run, points: int | None) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        async def call(method: str, **fields: Any) -> Any:
+            driver.fails_at = driver.asked + point
+            try:
+                await driver(method, **fields)
+            except errors.FailedError as error:
+                codes.add(status_of(method, error).name)
+            driver.fails_at = 0
+            answer = await driver(method, **fields)
+            assert await driver(method, **fields) == answer
+            return answer
+
+        for point in [points] if points else itertools.count(1):  # noqa: B007
+            codes: set[str] = set()
+            await call("CreateVolume", **new_volume("v", BLOCK))
+            await call("NodeStageVolume", volume_id="v", volume_capability=BLOCK, **STAGING)
+            await cluster.world.hosts["h1"].write("v", 1, 7)
+            snapshot = await call("CreateSnapshot", name="s", source_volume_id="v")
+            await cluster.world.hosts["h1"].write("v", 1, 8)
+            size = {"required_bytes": 24 * MIB}
+            await call("ControllerExpandVolume", volume_id="v", capacity_range=size)
+            assert (await cluster.volume("v")).size_bytes == 24 * MIB
+            await call("NodeUnstageVolume", volume_id="v", **STAGING)
+            await call("DeleteVolume", volume_id="v")
+            await call("CreateVolume", **new_volume("c", BLOCK, 20, **restoring(snapshot)))
+            await call("DeleteSnapshot", snapshot_id=snapshot["snapshot"]["snapshot_id"])
+            await driver.create("c", mib=20, **restoring(snapshot))
+            await driver.stage("c")
+            assert await cluster.world.hosts["h1"].read("c", 1) == 7
+            await call("NodeUnstageVolume", volume_id="c", **STAGING)
+            await call("DeleteVolume", volume_id="c")
+            await cluster.until("no volume is left", 120, lambda: not cluster.state().volumes)
+            if not codes:
+                break
+            assert codes == {"UNAVAILABLE"}
+
+    run(body, TWO_HOSTS)
+
+
+def test_cancelled_call_completes_and_is_not_overtaken(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        await driver.create("v")
+        staging = asyncio.ensure_future(driver.stage())
+        await asyncio.sleep(0)
+        staging.cancel()
+        with pytest.raises(errors.ConflictError, match="in progress"):
+            await driver("NodeUnstageVolume", volume_id="v", **STAGING)
+        await cluster.until("it is attached", 30, lambda: driver.has_device("v"))
+
+    run(body, TWO_HOSTS)
+
+
+@pytest.mark.parametrize("capability", [BLOCK, SHARED], ids=["exclusive", "shared"])
+def test_only_a_dead_node_loses_its_volume(run: Run, capability: Any) -> None:
+    async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
+        await first.create("v", capability)
+        await first.stage("v", capability)
+        await cluster.world.hosts["h1"].write("v", 1, 7)
+        with pytest.raises(errors.BusyError, match="attached on h1"):
+            await second.stage()
+        await second("NodeUnstageVolume", volume_id="v", **STAGING)
+        assert first.has_device("v")
+        cluster.world.power_cut("h1")
+        async with asyncio.timeout(45):
+            await second.stage("v", capability)
+            assert await cluster.world.hosts["h2"].read("v", 1) == 7
+
+    run(body)
+
+
+def test_only_the_first_start_after_a_boot_releases_volumes(run: Run) -> None:
+    async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
+        await cluster.create("foreign")
+        await cluster.attach("foreign", "h1")
+        await first("DeleteVolume", volume_id="foreign")
+        await first("NodeUnstageVolume", volume_id="foreign", **STAGING)
+        await first.create("v")
+        await first.create("shared", SHARED)
+        await first.stage()
+        for driver in (second, first):
+            await driver.stage("shared", SHARED)
+        assert first.has_device("v")
+        first.marker.unlink()
+        await first.node.release_after_boot()
+        await second.stage()
+        await cluster.until("it is released", 30, lambda: not first.has_device("shared"))
+        assert first.has_device("foreign")
+        assert second.has_device("shared")
+
+    run(body, TWO_HOSTS)
+
+
+def test_copy_may_be_formatted_only_if_its_source_was_blank(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        cloning = {"volume_content_source": {"volume": {"volume_id": "v"}}}
+        await driver.create("v", MOUNT)
+        await driver.create("early-clone", MOUNT, **cloning)
+        early = await driver("CreateSnapshot", name="early", source_volume_id="v")
+        await cluster.ask(requests.SetLabels(volume="v", add=(), remove=(UNFORMATTED_LABEL,)))
+        assert await driver("CreateSnapshot", name="early", source_volume_id="v") == early
+        late = await driver("CreateSnapshot", name="late", source_volume_id="v")
+        await driver.create("late-clone", MOUNT, **cloning)
+        await driver.create("early", MOUNT, **restoring(early))
+        await driver.create("late", MOUNT, **restoring(late))
+        blank = await cluster.ask(requests.ListVolumes(labels=(UNFORMATTED_LABEL,)))
+        assert [each.name for each in blank.volumes] == ["early", "early-clone"]
+        with pytest.raises(errors.InvalidError, match="parameter encrypt"):
+            await driver.create("secret", MOUNT, parameters={"encrypt": "true"}, **cloning)
+        page = await driver("ListSnapshots", max_entries=1)
+        rest = await driver("ListSnapshots", starting_token=page["next_token"])
+        assert page["entries"] + rest["entries"] in ([early, late], [late, early])
+
+    run(body, TWO_HOSTS)
+
+
+def test_parameters_and_topology_reach_the_volume(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        parameters = {"copies": "1", "thin": "true", "csi.storage.k8s.io/pvc/name": "data"}
+        for node in ("s3", "s1"):
+            near = {"preferred": [{"segments": {NODE_KEY: node}}]}
+            await driver.create(node, parameters=parameters, accessibility_requirements=near)
+            volume = await cluster.volume(node)
+            assert [leg.node for leg in volume.segments[0].legs] == [node]
+            assert (volume.thin, volume.labels[0]) == (True, "claim=data")
+        with pytest.raises(errors.ExistsError):
+            await driver.create("s1")
+        parity = {"layout": "raid5"}
+        await driver.create("parity", parameters=parity)
+        assert (await cluster.volume("parity")).parity_legs == 1
+        sizes = [await driver("GetCapacity", parameters=each) for each in (parity, {"copies": "5"})]
+        assert sizes[0]["available_capacity"] > sizes[1]["available_capacity"] == 0
+        elsewhere = {"requisite": [{"segments": {CLUSTER_KEY: "other"}}]}
+        with pytest.raises(errors.NoSpaceError):
+            await driver.create("v", accessibility_requirements=elsewhere)
+
+    run(body)
+
+
+@pytest.mark.long
+def test_200_concurrent_claims_complete(run: Run) -> None:
+    async def body(cluster: SimCluster, *drivers: Driver) -> None:
+        async def claim(number: int) -> bool:
+            await drivers[0].create(name := f"pvc-{number}", mib=8)
+            await drivers[number % 2].stage(name)
+            return drivers[number % 2].has_device(name)
+
+        async with asyncio.timeout(120):
+            assert all(await asyncio.gather(*map(claim, range(200))))
+
+    run(body)

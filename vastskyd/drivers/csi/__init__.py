@@ -1,0 +1,1 @@
+"""Implements vastsky-csi, the Container Storage Interface driver for Kubernetes and Nomad."""

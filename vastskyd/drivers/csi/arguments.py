@@ -1,0 +1,129 @@
+"""Validates the parameters, capabilities and sizes in CSI requests."""
+
+from collections.abc import Callable, Mapping, Sequence
+from enum import IntEnum
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from vastskyd.drivers.csi.messages import Message
+from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout
+from vastskyd.model.errors import InvalidError
+from vastskyd.model.ids import class_name
+from vastskyd.model.units import GIB, MIB, align_down, align_up, format_size, parse_size
+
+KUBERNETES_PREFIX: Final = "csi.storage.k8s.io/"
+BLOCK: Final = "block"
+MINIMUM_BYTES: Final = {BLOCK: 8 * MIB, "ext4": 8 * MIB, "xfs": 300 * MIB}
+"""The kinds of volume, each with its smallest size."""
+
+
+class RangeError(InvalidError):
+    """No possible size is in the requested range."""
+
+
+class Mode(IntEnum):
+    SINGLE_NODE_WRITER = 1
+    SINGLE_NODE_READER_ONLY = 2
+    MULTI_NODE_READER_ONLY = 3
+    MULTI_NODE_SINGLE_WRITER = 4
+    MULTI_NODE_MULTI_WRITER = 5
+    SINGLE_NODE_SINGLE_WRITER = 6
+    SINGLE_NODE_MULTI_WRITER = 7
+
+
+class Access(NamedTuple):
+    """How a volume is used. `kind` is empty for any file system."""
+
+    kind: str
+    shared: bool
+
+
+def access_of(capabilities: Sequence[Message]) -> Access:
+    kinds, shared = set(), False
+    for each in capabilities:
+        is_block, mode = each.HasField("block"), each.access_mode.mode
+        if is_block == each.HasField("mount") or mode not in list(Mode):
+            raise InvalidError("a volume capability needs an access type and an access mode")
+        if each.mount.fs_type not in {"", *MINIMUM_BYTES} - {BLOCK}:
+            raise InvalidError(f"{each.mount.fs_type!r} is not supported", hint="use ext4 or xfs")
+        kinds.add(BLOCK if is_block else each.mount.fs_type)
+        shared |= Mode(mode).name.startswith("MULTI_NODE")
+    if len(kinds) > 1:
+        raise InvalidError("all capabilities of a volume need the same access type and file system")
+    if shared and kinds != {BLOCK}:
+        raise InvalidError(
+            "a file system cannot be mounted on several nodes",
+            hint="use ReadWriteOnce, `volumeMode: Block`, or NFS with `vastskyctl share create`",
+        )
+    return Access(kinds.pop(), shared)
+
+
+def size_in(wanted: Message, minimum_bytes: int, default_bytes: int = GIB) -> int:
+    """Returns the size for a CapacityRange."""
+    if min(wanted.required_bytes, wanted.limit_bytes) < 0:
+        raise InvalidError("a capacity cannot be negative")
+    default_bytes = min(default_bytes, align_down(wanted.limit_bytes or default_bytes))
+    size_bytes = max(minimum_bytes, align_up(wanted.required_bytes or default_bytes))
+    if size_bytes > (wanted.limit_bytes or 2**62):
+        raise RangeError(f"the volume needs {format_size(size_bytes)}, which exceeds the limit")
+    return size_bytes
+
+
+def _choice(choices: Mapping[str, object], text: str) -> object:
+    if text not in choices:
+        raise InvalidError(f"{text!r} is not one of {', '.join(choices)}")
+    return choices[text]
+
+
+def _iops(text: str) -> int:
+    if not (text.isdecimal() and len(text) <= 9 and int(text) >= 2):  # io.max refuses 1
+        raise InvalidError(f"{text!r} is not a number from 2 to 999999999")
+    return int(text)
+
+
+def _bandwidth(text: str) -> int:
+    if (rate := parse_size(text)) < 4096:
+        raise InvalidError(f"{text!r} is less than 4K per second", hint="add a unit, as in 100M")
+    return rate
+
+
+Table = Mapping[str, tuple[str, Callable[[str], object]]]
+_flag = partial(_choice, {"true": True, "false": False})
+OPTIONS: Final[Table] = {
+    "copies": ("copies", partial(_choice, {str(n): n for n in range(1, COPIES_MAX + 1)})),
+    "layout": ("layout", partial(_choice, {each.value: each for each in Layout})),
+    "thin": ("thin", _flag),
+    "class": ("disk_class", class_name),
+    "encrypt": ("encrypt", _flag),
+    "cache": ("cache", partial(_choice, {each.value: each for each in CacheMode})),
+    "local-copy": ("local_copy", _flag),
+}
+"""The parameters that set a field of CreateVolume."""
+LIMITS: Final[Table] = {
+    "read-iops": ("riops", _iops),
+    "write-iops": ("wiops", _iops),
+    "read-bandwidth": ("rbps", _bandwidth),
+    "write-bandwidth": ("wbps", _bandwidth),
+}
+"""The parameters that set a key of io.max."""
+_ALL: Final = {**OPTIONS, **LIMITS}
+
+
+def parse(parameters: Mapping[str, str], table: Table) -> dict[str, Any]:
+    """Returns the values of the parameters that are in the table."""
+    values = {}
+    for name, (key, convert) in table.items():
+        try:
+            if name in parameters:
+                values[key] = convert(parameters[name])
+        except InvalidError as error:
+            raise InvalidError(f"parameter {name}: {error.message}", hint=error.hint) from None
+    return values
+
+
+def check_parameters(parameters: Mapping[str, str], table: Table = _ALL) -> None:
+    for name in sorted(parameters):
+        if name not in table and not name.startswith(KUBERNETES_PREFIX):
+            hint = f"use {', '.join(table)}" if table else "remove it"
+            raise InvalidError(f"unknown parameter {name!r}", hint=hint)
+    parse(parameters, table)

@@ -1,0 +1,86 @@
+"""Finds the driver's volumes and snapshots by their CSI handles.
+
+A volume's handle is its name, so that a restored or compacted volume can replace it. A snapshot's
+handle is VOLUME-ID@NAME, which stays valid after its volume is deleted.
+"""
+
+import hashlib
+from typing import Any, Final
+
+from vastskyd.drivers.claims import Host
+from vastskyd.drivers.csi.arguments import BLOCK, MINIMUM_BYTES, Access
+from vastskyd.model.api import requests, views
+from vastskyd.model.errors import InvalidError, NotFoundError
+from vastskyd.model.ids import is_volume_id, volume_name
+
+DRIVER_NAME: Final = "csi.vastsky.org"
+CLUSTER_KEY: Final = f"{DRIVER_NAME}/cluster"
+NODE_KEY: Final = f"{DRIVER_NAME}/node"
+KIND_LABEL: Final = "csi"
+UNFORMATTED_LABEL: Final = "csi-unformatted"
+
+
+def digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:30]
+
+
+def name_for(text: str) -> str:
+    try:
+        return volume_name(text)
+    except InvalidError:
+        return f"csi-{digest(text)}"
+
+
+def kind_of(volume: views.VolumeView) -> str:
+    """Returns BLOCK or the file system; empty if the volume does not belong to the driver."""
+    return next((kind for kind in MINIMUM_BYTES if f"{KIND_LABEL}={kind}" in volume.labels), "")
+
+
+def check_access(volume: views.VolumeView, access: Access) -> None:
+    kind = kind_of(volume)
+    if access.kind != kind and (access.kind or kind == BLOCK):
+        wanted = access.kind or "a file system"
+        raise InvalidError(f"volume {volume.name} has type {kind}, and cannot be used as {wanted}")
+    if access.shared and not volume.shared:
+        raise InvalidError(f"volume {volume.name} was not created for use on several nodes")
+
+
+def condition(state: str, normal: str, details: str) -> dict[str, Any]:
+    message = f"{state}: {details}" if details else state
+    return {"volume_condition": {"abnormal": state != normal, "message": message}}
+
+
+class Catalog:
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._cluster = ""
+
+    async def cluster(self) -> str:
+        if not self._cluster:
+            status = await self._host.ask(requests.ShowStatus(), views.ClusterStatus)
+            self._cluster = status.cluster
+        return self._cluster
+
+    async def select(self, **filters: Any) -> list[views.VolumeView]:
+        try:
+            found = await self._host.ask(requests.ListVolumes(**filters), views.VolumeList)
+        except NotFoundError:
+            return []
+        return [volume for volume in found.volumes if kind_of(volume)]
+
+    async def find(self, handle: str) -> views.VolumeView | None:
+        found = await self.select(volume=name_for(handle), brief=True)
+        return next((each for each in found if each.name == handle and not each.deleting), None)
+
+    async def volume(self, handle: str) -> views.VolumeView:
+        if (volume := await self.find(handle)) is None:
+            raise NotFoundError(f"there is no volume {handle!r} with the label {KIND_LABEL}=TYPE")
+        return volume
+
+    async def snapshot(self, handle: str) -> tuple[views.VolumeView, views.SnapshotView]:
+        volume_id, _, name = handle.partition("@")
+        for volume in await self.select(volume=volume_id) if is_volume_id(volume_id) else ():
+            for snapshot in volume.snapshots:
+                if snapshot.name == name:
+                    return volume, snapshot
+        raise NotFoundError(f"there is no snapshot {handle!r}")

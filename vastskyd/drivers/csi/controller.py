@@ -1,0 +1,226 @@
+"""Implements CSI's Controller service. It keeps no state, so any node can repeat any call."""
+
+import asyncio
+from contextlib import suppress
+
+from vastskyd.drivers import claims
+from vastskyd.drivers.csi import arguments, catalog
+from vastskyd.drivers.csi.arguments import BLOCK, LIMITS, OPTIONS, Access
+from vastskyd.drivers.csi.catalog import CLUSTER_KEY, KIND_LABEL, NODE_KEY, UNFORMATTED_LABEL
+from vastskyd.drivers.csi.messages import Fields, Message
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.records import VolumeState
+from vastskyd.model.errors import (
+    ConflictError,
+    ExistsError,
+    InvalidError,
+    NoSpaceError,
+    NotFoundError,
+)
+
+_PAUSES_S = (0.1, 0.2, 0.4, 0.8, *[2.0] * 45)  # in all, less than the sidecars' timeout
+_BLANK = "-blank"
+"""Ends the name of a snapshot that was requested before its volume was formatted."""
+
+
+class Controller:
+    def __init__(self, host: claims.Host) -> None:
+        self._host = host
+        self._catalog = catalog.Catalog(host)
+
+    async def create_volume(self, request: Message) -> Fields:
+        arguments.check_parameters(request.parameters)
+        access = arguments.access_of(request.volume_capabilities)
+        name, wanted = catalog.name_for(request.name), request.capacity_range
+        # The lookup comes first, because a repeated call must succeed without its source.
+        if await self._catalog.find(name) is None:
+            with suppress(ExistsError):
+                await self._host.ask(await self._creation(request, access), requests.JobStarted)
+        volume = await self._created(name)
+        size_bytes = volume.size_bytes
+        fits = wanted.required_bytes <= size_bytes <= (wanted.limit_bytes or size_bytes)
+        if not fits or _request_label(request, access) not in volume.labels:
+            raise ExistsError(f"volume {name} exists with another size, source or parameters")
+        fields = await self._volume_fields(volume)
+        fields["volume_context"] = {k: v for k, v in request.parameters.items() if k in LIMITS}
+        if request.HasField("volume_content_source"):
+            fields["content_source"] = request.volume_content_source
+        return {"volume": fields}
+
+    async def _creation(self, request: Message, access: Access) -> requests.JobRequest:
+        options: Fields = {"copies": 0} | arguments.parse(request.parameters, OPTIONS)
+        options["name"] = catalog.name_for(request.name)
+        options["near"] = await self._near(request.accessibility_requirements)
+        options["shared"] = access.shared
+        if request.HasField("volume_content_source"):
+            return await self._cloning(request, access, options)
+        kind = access.kind or "ext4"
+        return requests.CreateVolume(
+            size_bytes=arguments.size_in(request.capacity_range, arguments.MINIMUM_BYTES[kind]),
+            labels=_labels(request, access, kind, unformatted=kind != BLOCK),
+            for_guest=kind == BLOCK,
+            **options,
+        )
+
+    async def _cloning(
+        self, request: Message, access: Access, options: Fields
+    ) -> requests.CloneVolume:
+        content = request.volume_content_source
+        if content.HasField("snapshot"):
+            source, snapshot = await self._catalog.snapshot(content.snapshot.snapshot_id)
+            size_bytes, unformatted = snapshot.size_bytes, snapshot.name.endswith(_BLANK)
+            options["snapshot"] = snapshot.name
+        else:
+            source = await self._catalog.volume(content.volume.volume_id)
+            size_bytes, unformatted = source.size_bytes, UNFORMATTED_LABEL in source.labels
+        catalog.check_access(source, access._replace(shared=False))
+        inherited = {"thin": source.thin, "encrypt": bool(source.key_id), "layout": source.layout}
+        if options["copies"] == 1:  # always linear
+            options.pop("layout", None)
+        for key, value in inherited.items():
+            if options.pop(key, value) != value:
+                message = f"parameter {key}: a clone inherits {str(value).lower()} from its source"
+                raise InvalidError(message, hint="use the source's storage class")
+        return requests.CloneVolume(
+            volume=source.id,
+            size_bytes=arguments.size_in(request.capacity_range, size_bytes, 0),
+            labels=_labels(request, access, catalog.kind_of(source), unformatted=unformatted),
+            **options,
+        )
+
+    async def _near(self, wanted: Message) -> str:
+        preferred = [each for each in wanted.preferred if await self._includes(each)]
+        if wanted.requisite and not any([await self._includes(each) for each in wanted.requisite]):
+            raise NoSpaceError("none of the requested nodes belongs to this Vastsky cluster")
+        return str(preferred[0].segments.get(NODE_KEY, "")) if preferred else ""
+
+    async def _includes(self, topology: Message) -> bool:
+        return topology.segments.get(CLUSTER_KEY) in (None, await self._catalog.cluster())
+
+    async def _created(self, name: str) -> views.VolumeView:
+        for pause_s in _PAUSES_S:
+            if (volume := await self._catalog.find(name)) is None:
+                message = f"another volume is named {name}, or its creation failed"
+                raise ExistsError(message, hint="see `vastskyctl job list`")
+            if volume.state is VolumeState.AVAILABLE and not volume.clone_pending:
+                return volume
+            await asyncio.sleep(pause_s)
+        raise ConflictError(f"volume {name} is not ready yet", hint="see `vastskyctl job list`")
+
+    async def _volume_fields(self, volume: views.VolumeView) -> Fields:
+        return {
+            "volume_id": volume.name,
+            "capacity_bytes": volume.size_bytes,
+            "accessible_topology": [{"segments": {CLUSTER_KEY: await self._catalog.cluster()}}],
+        }
+
+    async def delete_volume(self, request: Message) -> None:
+        with suppress(NotFoundError):
+            volume = await self._catalog.volume(request.volume_id)
+            deletion = requests.DeleteVolume(volume=volume.name, when_unused=True)
+            await self._host.ask(deletion, requests.JobStarted)
+
+    async def validate(self, request: Message) -> Fields:
+        volume = await self._catalog.volume(request.volume_id)
+        try:
+            arguments.check_parameters(request.parameters)
+            catalog.check_access(volume, arguments.access_of(request.volume_capabilities))
+        except InvalidError as error:
+            return {"message": error.message}
+        return {"confirmed": {"volume_capabilities": request.volume_capabilities}}
+
+    async def get_volume(self, request: Message) -> Fields:
+        volume = await self._catalog.volume(request.volume_id)
+        status = catalog.condition(volume.health, "redundant", volume.message)
+        return {"volume": await self._volume_fields(volume), "status": status}
+
+    async def expand(self, request: Message) -> Fields:
+        volume = await self._catalog.volume(request.volume_id)
+        size_bytes = arguments.size_in(request.capacity_range, volume.size_bytes, 0)
+        growth = requests.GrowVolume(volume=volume.id, size_bytes=size_bytes)
+        await claims.complete(self._host, growth, f"volume {volume.name} did not grow")
+        has_file_system = catalog.kind_of(volume) != BLOCK
+        return {"capacity_bytes": size_bytes, "node_expansion_required": has_file_system}
+
+    async def capacity(self, request: Message) -> Fields:
+        arguments.check_parameters(request.parameters)
+        if not await self._includes(request.accessible_topology):
+            return {}
+        table = {name: OPTIONS[name] for name in ("copies", "layout", "class")}
+        options: Fields = {"copies": 0} | arguments.parse(request.parameters, table)
+        question = requests.ExplainPlacement(size_bytes=arguments.MINIMUM_BYTES[BLOCK], **options)
+        largest = (await self._host.ask(question, views.Placement)).largest_bytes
+        return {"available_capacity": largest, "maximum_volume_size": {"value": largest}}
+
+    async def create_snapshot(self, request: Message) -> Fields:
+        arguments.check_parameters(request.parameters, {})
+        handle = await self._start_snapshot(request)
+        for pause_s in _PAUSES_S:
+            volume, snapshot = await self._catalog.snapshot(handle)
+            if not snapshot.pending:  # an earlier answer would let the application resume writing
+                return {"snapshot": _snapshot_fields(volume, snapshot)}
+            await asyncio.sleep(pause_s)
+        raise ConflictError("the snapshot is still pending", hint="see `vastskyctl job list`")
+
+    async def _start_snapshot(self, request: Message) -> str:
+        base = f"csi-{catalog.digest(request.name)}"
+        for name in (base, base + _BLANK):
+            for volume in await self._catalog.select(snapshot=name, brief=True):
+                if volume.name != request.source_volume_id and not volume.deleting:
+                    raise ExistsError(f"snapshot {request.name} exists for volume {volume.name}")
+                return f"{volume.id}@{name}"
+        volume = await self._catalog.volume(request.source_volume_id)
+        name = base + _BLANK if UNFORMATTED_LABEL in volume.labels else base
+        with suppress(ExistsError):
+            creation = requests.CreateSnapshot(volume=volume.id, name=name)
+            await self._host.ask(creation, requests.JobStarted)
+        return f"{volume.id}@{name}"
+
+    async def delete_snapshot(self, request: Message) -> None:
+        with suppress(NotFoundError):
+            volume, snapshot = await self._catalog.snapshot(request.snapshot_id)
+            deletion = requests.DeleteSnapshot(volume=volume.id, snapshot=snapshot.name)
+            await self._host.ask(deletion, requests.Done)
+
+    async def list_snapshots(self, request: Message) -> Fields:
+        if request.max_entries < 0:
+            raise InvalidError("max_entries cannot be negative")
+        if request.starting_token and "@" not in request.starting_token:
+            raise ConflictError("starting_token is not from an earlier answer")
+        only = request.source_volume_id or request.snapshot_id.partition("@")[0]
+        found = {
+            handle: {"snapshot": _snapshot_fields(volume, snapshot)}
+            for volume in await self._catalog.select(volume=only)
+            for snapshot in volume.snapshots
+            if request.snapshot_id in ("", handle := f"{volume.id}@{snapshot.name}")
+        }
+        handles = sorted(each for each in found if each >= request.starting_token)
+        count = request.max_entries or len(handles)
+        entries = [found[each] for each in handles[:count]]
+        return {"entries": entries, "next_token": min(handles[count:], default="")}
+
+
+def _request_label(request: Message, access: Access) -> str:
+    """Returns the label by which a repeated CreateVolume is told from a conflicting one."""
+    source = request.volume_content_source
+    parameters = sorted(item for item in request.parameters.items() if item[0] in OPTIONS)
+    wanted = (*access, source.snapshot.snapshot_id, source.volume.volume_id, parameters)
+    return f"csi-request={catalog.digest(repr(wanted))[:12]}"
+
+
+def _labels(request: Message, access: Access, kind: str, *, unformatted: bool) -> tuple[str, ...]:
+    labels = [f"{KIND_LABEL}={kind}", _request_label(request, access)]
+    for label, key in (("namespace", "pvc/namespace"), ("claim", "pvc/name")):
+        if value := request.parameters.get(arguments.KUBERNETES_PREFIX + key):
+            labels.append(f"{label}={value}")
+    return (*labels, UNFORMATTED_LABEL) if unformatted else tuple(labels)
+
+
+def _snapshot_fields(volume: views.VolumeView, snapshot: views.SnapshotView) -> Fields:
+    return {
+        "snapshot_id": f"{volume.id}@{snapshot.name}",
+        "source_volume_id": volume.name,
+        "size_bytes": snapshot.size_bytes,
+        "creation_time": {"seconds": int(snapshot.made_s)},
+        "ready_to_use": not snapshot.pending,
+    }

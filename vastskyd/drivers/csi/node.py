@@ -1,0 +1,162 @@
+"""Implements CSI's Node service. Staging attaches the volume, so the manager's fencing keeps a file
+system on one node."""
+
+import asyncio
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from vastskyd.drivers import claims
+from vastskyd.drivers.csi import arguments, catalog
+from vastskyd.drivers.csi.arguments import BLOCK, Mode
+from vastskyd.drivers.csi.catalog import UNFORMATTED_LABEL
+from vastskyd.drivers.csi.devices import Devices
+from vastskyd.drivers.csi.messages import Fields, Message
+from vastskyd.model.api import requests, views
+from vastskyd.model.errors import BusyError, ConflictError, ExistsError, InvalidError, NotFoundError
+
+_BYTES, _INODES = 1, 2
+_STALE_HINT = "if another node has taken it over, delete the pods that use it on this node"
+_FAILED = catalog.condition("failed", "active", _STALE_HINT)
+
+
+class Node:
+    """`marker` is a file that does not survive a reboot."""
+
+    def __init__(self, host: claims.Host, devices: Devices, marker: Path) -> None:
+        self._host = host
+        self._catalog = catalog.Catalog(host)
+        self._devices = devices
+        self._marker = marker
+        self._releasing = asyncio.Lock()
+
+    async def release_after_boot(self) -> None:
+        """Detaches the volumes that vastskyd has attached again. Their pods may have moved, and
+        nothing would unstage them."""
+        async with self._releasing:
+            if not self._marker.exists():
+                me = await self._host.name()
+                volumes = await self._catalog.select(labels=(catalog.KIND_LABEL,), brief=True)
+                here = [volume.name for volume in volumes if me in claims.holders_of(volume)]
+                await claims.release(self._host, here, wait=False)
+                self._marker.touch()
+
+    async def info(self, _: Message) -> Fields:
+        me = await self._host.name()
+        segments = {catalog.CLUSTER_KEY: await self._catalog.cluster(), catalog.NODE_KEY: me}
+        return {"node_id": me, "accessible_topology": {"segments": segments}}
+
+    async def stage(self, request: Message) -> None:
+        name, path = request.volume_id, _path(request.staging_target_path)
+        access = arguments.access_of([request.volume_capability])
+        catalog.check_access(await self._catalog.volume(name), access)
+        await self.release_after_boot()
+        if not await self._is_mounted(name, path):
+            await claims.claim(self._host, name, beside=access.shared, take_idle=False)
+            if access.kind == BLOCK:
+                return
+            kind = await self._format_if_new(name)
+            await self._devices.mount(name, path, kind, request.volume_capability.mount.mount_flags)
+        await self._devices.grow(name)  # a clone may be larger than its source
+
+    async def _is_mounted(self, name: str, path: Path) -> bool:
+        """Also removes a fenced mount, which never recovers."""
+        if self._devices.is_fenced(path):
+            await self._devices.unmount(path)
+        mount = self._devices.mount_at(path)
+        if mount and mount not in self._devices.mounts_of(name):
+            raise ExistsError(f"another device is mounted on {path}")
+        return mount is not None
+
+    def _targets(self, name: str, staging: Path) -> list[str]:
+        # Mount propagation may repeat the staging mount below another directory.
+        points = (mount.point for mount in self._devices.mounts_of(name))
+        return [point for point in points if Path(point).name != staging.name]
+
+    async def _format_if_new(self, name: str) -> str:
+        # Read after the claim: until then, another node could have formatted it.
+        volume = await self._catalog.volume(name)
+        kind = catalog.kind_of(volume)
+        if UNFORMATTED_LABEL in volume.labels:
+            await self._devices.format(name, kind)
+            formatted = requests.SetLabels(volume=volume.id, add=(), remove=(UNFORMATTED_LABEL,))
+            await self._host.ask(formatted, requests.Done)
+        return kind
+
+    async def unstage(self, request: Message) -> None:
+        await self._devices.unmount(_path(request.staging_target_path))
+        with suppress(NotFoundError):
+            await claims.detach(self._host, (await self._catalog.volume(request.volume_id)).id)
+
+    async def publish(self, request: Message) -> None:
+        name, capability = request.volume_id, request.volume_capability
+        is_block = arguments.access_of([capability]).kind == BLOCK
+        staging, target = _path(request.staging_target_path), _path(request.target_path)
+        mounts, staged = self._devices.mounts_of(name), self._devices.mount_at(staging)
+        if is_block:
+            catalog.check_access(await self._catalog.volume(name), arguments.Access(BLOCK, False))
+        if not (is_block or staged in mounts) or not await self._devices.is_readable(name):
+            raise BusyError(f"volume {name} is not staged on this node", hint=_STALE_HINT)
+        mode = Mode(capability.access_mode.mode)
+        readonly = request.readonly or "READER" in mode.name or bool(staged and staged.readonly)
+        present = self._devices.mount_at(target) if await self._is_mounted(name, target) else None
+        if present:
+            if present.readonly != readonly:
+                raise ExistsError(f"{target} is mounted with another access mode")
+        elif mode is Mode.SINGLE_NODE_SINGLE_WRITER and (others := self._targets(name, staging)):
+            raise BusyError(f"volume {name} allows one writer, and is published at {others[0]}")
+        if limits := arguments.parse(request.volume_context, arguments.LIMITS):
+            pod = request.volume_context.get(f"{arguments.KUBERNETES_PREFIX}pod.uid", "")
+            self._devices.limit(name, pod, limits)
+        if not present:
+            await self._devices.bind(name, None if is_block else staging, target, readonly=readonly)
+
+    async def unpublish(self, request: Message) -> None:
+        target = _path(request.target_path)
+        await self._devices.unmount(target)
+        if target.is_dir():
+            target.rmdir()
+        elif target.is_file() and not target.stat().st_size:
+            target.unlink()
+
+    async def stats(self, request: Message) -> Fields:
+        if self._devices.is_fenced(Path(request.volume_path)):
+            return _FAILED
+        name, path = request.volume_id, self._mounted(request)
+        local = await self._host.ask(requests.ShowLocal(), views.LocalView)
+        volume = next((each for each in local.volumes if each.name == name), None)
+        if volume is None or volume.state == "failed":
+            return _FAILED
+        usage = await asyncio.to_thread(self._usage, name, path)
+        return {"usage": usage, **catalog.condition(volume.state, "active", volume.message)}
+
+    def _usage(self, name: str, path: Path) -> list[Fields]:
+        if path.is_block_device():
+            return [{"unit": _BYTES, "total": self._devices.size_bytes(name)}]
+        found = os.statvfs(path)
+        space = [n * found.f_frsize for n in (found.f_blocks, found.f_bfree, found.f_bavail)]
+        counts = {_BYTES: space, _INODES: [found.f_files, found.f_ffree, found.f_favail]}
+        return [
+            {"unit": unit, "total": total, "used": total - free, "available": available}
+            for unit, (total, free, available) in counts.items()
+        ]
+
+    async def expand(self, request: Message) -> Fields:
+        self._mounted(request)
+        size_bytes = self._devices.size_bytes(request.volume_id)
+        if size_bytes < request.capacity_range.required_bytes:
+            raise ConflictError(f"the device of volume {request.volume_id} has not grown yet")
+        await self._devices.grow(request.volume_id)
+        return {"capacity_bytes": size_bytes}
+
+    def _mounted(self, request: Message) -> Path:
+        path = Path(request.volume_path)
+        if self._devices.mount_at(path) not in self._devices.mounts_of(request.volume_id):
+            raise NotFoundError(f"volume {request.volume_id} is not mounted on {path}")
+        return path
+
+
+def _path(text: str) -> Path:
+    if not text.startswith("/") or "\0" in text:
+        raise InvalidError(f"{text!r} is not an absolute path")
+    return Path(text)
