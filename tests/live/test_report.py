@@ -12,7 +12,6 @@ from tests.cli.conftest import runner
 from tests.requirements import require_program
 from vastskyd.cli import report
 from vastskyd.cli.main import main
-from vastskyd.kernel import subprocesses
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.simulator.live.session import open_session
 from vastskyd.transports.nvme import names
@@ -105,11 +104,12 @@ def test_logs_are_redacted_and_failed_sources_are_listed(
     (tmp_path / "log").write_text("\n".join(lines))
     (tmp_path / "journalctl").write_text(f"#!/bin/sh\n/bin/cat {tmp_path}/log")
     (tmp_path / "journalctl").chmod(0o700)
-    monkeypatch.setitem(subprocesses.ENVIRONMENT, "PATH", str(tmp_path))
+    (tmp_path / "timeout").symlink_to(require_program("timeout", "coreutils"))
+    monkeypatch.setitem(report.ENVIRONMENT, "PATH", str(tmp_path))
     monkeypatch.setattr(f"{report.__name__}.settings.DEFAULT_PATH", tmp_path / "vastskyd.toml")
     files = written(tmp_path, {"DBUS_SYSTEM_BUS_ADDRESS": f"unix:path={tmp_path}/no-bus"})
     for found, expected in zip(files["kernel.txt"].splitlines(), lines.values(), strict=True):
         assert found.endswith(expected)
     assert json.loads(files["config.json"])["settings"]
     assert "the system bus cannot be reached" in files["missing.txt"]
-    assert "`dmsetup table` cannot be started" in files["missing.txt"]
+    assert "dm-table: dmsetup failed" in files["missing.txt"]

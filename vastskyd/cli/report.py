@@ -4,10 +4,10 @@ Only the sources listed here are read. State directories, /run/vastsky, configfs
 of units contain secrets. Logs can quote some, so all text is also redacted.
 """
 
-import asyncio
 import io
 import os
 import re
+import subprocess
 import tarfile
 import time
 from collections.abc import Iterator
@@ -18,12 +18,13 @@ import msgspec
 from vastskyd.cli.client import Client
 from vastskyd.cli.simulation import VARIABLE, is_simulated
 from vastskyd.config import files, settings, view
-from vastskyd.kernel import subprocesses
 from vastskyd.model.api import requests
 from vastskyd.model.errors import UnreachableError, VastskyError
 from vastskyd.model.record import Record
 
 LIMIT_S = 30.0
+OUTPUT_MAX_BYTES = 32 << 20
+ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}
 _REQUESTS = {
     "local": requests.ShowLocal(),
     "status": requests.ShowStatus(),
@@ -91,12 +92,21 @@ def _collect(missing: list[str]) -> Iterator[tuple[str, str]]:
     else:
         yield "config.json", _json(view.view(reading))
     for name, argv in commands.items():
-        try:
-            done = asyncio.run(subprocesses.run(argv, LIMIT_S))
-            yield f"{name}.txt", done.output + done.errors
-        except VastskyError as error:
-            missing.append(f"{name}: {error.message}")
+        status, text = _run(argv)
+        yield f"{name}.txt", text
+        if status:
+            missing.append(f"{name}: {argv[0]} {'timed out' if status < 0 else 'failed'}")
     yield "missing.txt", "".join(f"{each}\n" for each in missing)
+
+
+def _run(argv: list[str]) -> tuple[int, str]:
+    """Returns even if the command hangs in the kernel: timeout(1) also kills itself, and no pipe
+    stays open."""
+    argv = ["timeout", "--signal=KILL", str(LIMIT_S), *argv]
+    with open(os.memfd_create("output"), "w+b") as file:
+        done = subprocess.run(argv, stdout=file, stderr=file, env=ENVIRONMENT, check=False)
+        file.seek(0)
+        return done.returncode, file.read(OUTPUT_MAX_BYTES).decode(errors="replace")
 
 
 def _json(record: Record) -> str:
