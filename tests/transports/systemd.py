@@ -42,7 +42,7 @@ class ChildSystemd:
         for directory in self._directories(unit):
             directory.mkdir(parents=True)
         self._give_credentials(unit)
-        _, *arguments = shlex.split(_settings("ExecStart")[0])
+        arguments = shlex.split(_settings("ExecStart")[0].partition("qemu-storage-daemon")[2])
         arguments = [
             a.replace("%t", str(self.run_directory)).replace("%i", instance) for a in arguments
         ]

@@ -109,7 +109,14 @@ OPEN = {
         "RestrictNamespaces_uts",
         "RestrictSUIDSGID",
     },
-    "vastsky-export@.service": ANY_OPEN | {"UMask"},  # vastskyd's way to the socket is the group
+    # vastskyd reaches the socket through the group. The capability is dropped before QEMU starts.
+    "vastsky-export@.service": ANY_OPEN
+    | {
+        "UMask",
+        "AmbientCapabilities",
+        "CapabilityBoundingSet_CAP_SYS_NICE_RESOURCE",
+        "PrivateUsers",
+    },
     "vastsky-let-go.service": DAEMON_OPEN | {"PrivateTmp"},  # neither /tmp nor a folder in it
     "vastsky-attach@.service": ANY_OPEN | {"PrivateUsers"},
     # smbd acts as each of its users.
