@@ -9,7 +9,7 @@ import { withErrorReport } from "./dialog.js";
 import * as dialogs from "./disk_dialogs.js";
 import { h } from "./dom.js";
 import { eventsCard, loadRecentEvents } from "./events_page.js";
-import { diskName, format, number, size } from "./format.js";
+import { diskName, format, latency, number, size } from "./format.js";
 import { diskState, smartHealth } from "./labels.js";
 import { rebalance, setDiskClass } from "./placement_dialogs.js";
 import { pageSortNote, sortedTable } from "./table.js";
@@ -108,6 +108,8 @@ export function viewOne({ disk, events }) {
                 [_("Zeroed free space"), disk.zeroing && size(disk.zeroed_bytes)],
                 [_("Volumes"), commaList(disk.volumes.map(volumeLink))],
                 [_("Current kernel name"), disk.device && h("code", null, disk.device)],
+                [_("Flush latency"), disk.flush_us > 0 && format(
+                    disk.slow_flush ? _("$0 (slows down write-through volumes)") : "$0", latency(disk.flush_us / 1e6))],
                 [_("Sector size"), disk.sector_bytes > 0 && format(_("$0 bytes"), number(disk.sector_bytes))])),
         disk.smart && smartCard(disk.smart),
         eventsCard(events),

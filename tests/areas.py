@@ -29,7 +29,7 @@ AREAS = {
     ),
     "caches": Area(
         "caches.py write_cache.py lost_writes.py connections.py leg_monitor.py",
-        "kernel[md] kernel[disks] /test_write_back_",
+        "kernel[md] kernel[disks] /test_write_back_ /test_own_disk_slow_",
     ),
     "parity": Area(
         "parity kernel/md/ ports/md.py array_legs.py quorum.py layout_changes.py",

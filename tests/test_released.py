@@ -468,12 +468,14 @@ def test_a_manager_of_the_release_reads_todays_records(
     for job in written["jobs"].values() if version == "0.3.0" else ():
         assert not job.pop("node")  # it is set only for shared volumes, which need newer managers
     read = released_program(version, program, cluster_backup(state))
-    # A manager that lacks a disk's class takes it from the disk's metadata again.
+    # A manager that lacks a disk's class or flush latency takes it from the disk's metadata again.
     dropped = lost([written, written], read)
     # Without these, the next backup reads all data, and records them again.
     of_backups = r"\.backup(s\W|_tasks).*\.(legs|full|full_s|names|size_bytes|note)$"
     dropped = [each for each in dropped if not re.search(of_backups, each)]
-    assert [each for each in dropped if not re.search(r"\.disks\.\w+\.disk_class$", each)] == []
+    assert [
+        each for each in dropped if not re.search(r"\.disks\.\w+\.(disk_class|flush)$", each)
+    ] == []
 
 
 @since_0_3

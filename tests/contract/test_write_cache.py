@@ -46,6 +46,14 @@ async def test_the_cache_is_disabled_and_flushes_continue(world: LabWorld, disk:
     assert await gets_flushes(disk)
 
 
+async def test_only_a_cache_that_vastskyd_disabled_is_restored(world: LabWorld, disk: str) -> None:
+    for mode, is_enabled in (("write through", False), ("write back", True)):
+        await set_cache(disk, mode)
+        await world.disks.turn_off_write_cache(disk)
+        await world.disks.restore_write_cache(disk)
+        assert await cache_is_enabled(disk) == await gets_flushes(disk) == is_enabled
+
+
 async def test_a_cache_that_returned_unnoticed_is_found(world: LabWorld, disk: str) -> None:
     """As after a reset of a disk whose cache release 0.3.0 disabled."""
     await set_cache(disk, "write back")

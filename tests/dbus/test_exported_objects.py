@@ -100,7 +100,7 @@ async def test_properties_of_disks_and_attachments(call: Call) -> None:
     assert there[DISK][OF_KIND[Kind.DISK].name] == {
         "Id": "d1", "Node": "m1", "Path": "/dev/sdb", "Serial": "S\N{REPLACEMENT CHARACTER}X",
         "Size": 100 * GIB, "Free": 50 * GIB, "State": "online", "Message": "",
-        "Zeroed": 0, "Zeroing": "", "Class": "",
+        "Zeroed": 0, "Zeroing": "", "Class": "", "FlushLatency": 0, "SlowFlush": False,
         "Volumes": ["data"], "Device": "/dev/sdb", "SectorBytes": 0, "Smart": {
             "health": "passed", "reason": "", "model": "WDC WD30EFRX",
             "read": 1_700_000_000_000_000, "reallocated": 12, "media_errors": 0,

@@ -10,7 +10,7 @@ from tests.kernel.calls_here import CallsHere
 from tests.kernel.loops import flushes, loop_device
 from vastskyd.kernel import direct_io
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ondisk.disk_metadata import SLOT_MAGIC
+from vastskyd.model.ondisk.disk_metadata import SCRATCH_OFFSET_BYTES, SLOT_MAGIC
 from vastskyd.model.units import MIB
 from vastskyd.udev import discovery
 
@@ -32,6 +32,14 @@ async def test_extent_is_flushed(disk: str) -> None:
     before = flushes(disk)
     await discovery.LinuxDisks(CallsHere()).flush_extent(disk)
     assert flushes(disk) > before
+
+
+async def test_measurement_flushes_and_changes_only_the_scratch_block(disk: str) -> None:
+    before = flushes(disk)
+    assert min(await discovery.LinuxDisks(CallsHere()).time_flush(disk)) > 0
+    assert flushes(disk) > before
+    direct_io.zero(disk, SCRATCH_OFFSET_BYTES, 4096)
+    assert not direct_io.read(disk, 0, 8 * MIB).strip(b"\0")
 
 
 def test_zeros_are_flushed(disk: str) -> None:

@@ -40,11 +40,18 @@ _BITMAP = (
 _FLAGS = ('struct.pack("=Q", connection.server_flags)', 'struct.pack("=Q", 1)')
 
 MUTANTS = (
+    mutant(
+        "parity-cache-restored",
+        "a disk's cache is enabled when a head maps its parity leg again",
+        "vastskyd/storage/write_caches.py",
+        ("parity | self._restored", "self._restored"),
+        "tests/sim/test_slow_flushes.py::test_cache_stays_off_below_parity",
+    ),
     # --- iSCSI and NVMe ---------------------------------------------------------------------
     mutant(
         "target-write-cache-stays",
         "the kernel's target answers writes that are still in the disk's cache",
-        "vastskyd/storage/service.py",
+        "vastskyd/storage/write_caches.py",
         (
             "                await self._disks.turn_off_write_cache(enrolled.path)\n",
             "                pass\n",

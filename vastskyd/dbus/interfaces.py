@@ -311,6 +311,8 @@ DISK = Interface(
         Property("SectorBytes", "sector_bytes"),
         Property("Zeroed", "zeroed_bytes"),
         Property("Zeroing", "zeroing"),
+        Property("FlushLatency", "flush_us"),
+        Property("SlowFlush", "slow_flush"),
         Property("Class", "disk_class"),
     ),
 )  # fmt: skip

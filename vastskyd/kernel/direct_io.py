@@ -8,7 +8,8 @@ import fcntl
 import mmap
 import os
 import struct
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from vastskyd.model.errors import DeviceError, NotFoundError
@@ -21,6 +22,7 @@ _FLOCK = struct.Struct("@hhqqi4x")
 # Byte N of the device is locked at this offset plus N, because other programs lock low offsets:
 # QEMU locks bytes 100 to 263 of each device that it exports.
 _LOCKS_FROM = 1 << 62
+_SAMPLES, _SAMPLING_S = 16, 1.0
 
 
 @contextmanager
@@ -71,6 +73,28 @@ def write(device: str, offset_bytes: int, content: bytes) -> None:
             with memoryview(buffer) as whole, whole[done:] as rest:
                 done += os.pwritev(fd, [rest], offset_bytes + done)
         os.fsync(fd)
+
+
+def time_block(device: str, offset_bytes: int) -> tuple[float, float]:
+    """Overwrites a block, and returns the seconds for a write with a flush, and for a read."""
+    with opened(device, os.O_RDWR | os.O_DIRECT) as fd, mmap.mmap(-1, BLOCK_BYTES) as buffer:
+
+        def write_durably() -> None:
+            os.pwrite(fd, buffer, offset_bytes)
+            os.fdatasync(fd)
+
+        buffer[:] = os.urandom(BLOCK_BYTES)  # some disks do not store zeros
+        return _fastest_s(write_durably), _fastest_s(lambda: os.preadv(fd, [buffer], offset_bytes))
+
+
+def _fastest_s(act: Callable[[], object]) -> float:
+    """Returns the minimum, because other load on the disk or the CPU only adds time."""
+    times_s: list[float] = []
+    while len(times_s) < _SAMPLES and sum(times_s) < _SAMPLING_S:
+        began_s = time.monotonic()
+        act()
+        times_s.append(time.monotonic() - began_s)
+    return min(times_s)
 
 
 def zero(device: str, offset_bytes: int, length_bytes: int) -> None:

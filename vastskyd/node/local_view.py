@@ -195,6 +195,8 @@ def _local_disk(
         smart=None if status.smart is None else smart_view(status.smart, info),
         sector_bytes=status.sector_bytes,
         disk_class=spec.disk_class,
+        flush_us=status.flush.latency_us,
+        slow_flush=status.flush.slow,
         device=kernel_path((status.path, *status.aliases)),
     )
     return with_zeroing(view, status)

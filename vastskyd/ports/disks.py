@@ -19,7 +19,8 @@ class BlockDevice(msgspec.Struct, frozen=True):
     this is not known. `sector_bytes` is the size of a logical sector, or 0 if it is not known.
     `sequence` is the kernel's diskseq, which is never reused; kernels before 5.15 have none.
     `rotational` is what the kernel believes; virtual disks often claim to rotate. `integrity`: its
-    sectors carry protection information or other metadata.
+    sectors carry protection information or other metadata. `has_cache`: the kernel flushes it, or
+    may do so after a reboot. `fua`: it can make a single write durable without a flush.
     """
 
     path: str
@@ -36,6 +37,8 @@ class BlockDevice(msgspec.Struct, frozen=True):
     sequence: str = ""
     rotational: bool = False
     integrity: bool = False
+    has_cache: bool = False
+    fua: bool = False
 
 
 class Activity(msgspec.Struct, frozen=True):
@@ -99,6 +102,13 @@ class Disks(Protocol):
     async def turn_off_write_cache(self, path: str) -> None:
         """Makes the disk acknowledge a write only when it is durable. Raises DeviceError if it
         cannot. A reset may clear the setting."""
+
+    async def restore_write_cache(self, path: str) -> None:
+        """Undoes `turn_off_write_cache` if the kernel has kept sending flushes to the disk."""
+
+    async def time_flush(self, path: str) -> tuple[float, float]:
+        """Returns the shortest times in seconds for a durable write and for a read of the scratch
+        block. Raises ConflictError like `write_slot`."""
 
     async def flush_extent(self, device: str) -> str:
         """Flushes the disk below an extent's device, and then returns that disk's `sequence`.

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from vastskyd.model.cluster.flushes import FlushProfile, classify
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.disk_selection import is_in_use, match
 from vastskyd.model.errors import (
@@ -64,7 +65,7 @@ class EnrolledDisk:
     `failed` says why the disk must not be used; empty while it works. `refused_scan` is the number
     of the scan after which a metadata write first failed. `unsure`: the last write returned an
     error, but may have reached the disk or may still do so. `unstored` names the
-    volumes whose settings did not fit into the metadata.
+    volumes whose settings did not fit into the metadata. `timed`: `measure` was tried.
     """
 
     block: BlockDevice
@@ -73,6 +74,7 @@ class EnrolledDisk:
     refused_scan: int | None = None
     unsure: bool = False
     unstored: tuple[str, ...] = ()
+    timed: bool = False
     writing: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     @property
@@ -82,6 +84,15 @@ class EnrolledDisk:
     @property
     def description(self) -> DiskDescription:
         return self.current.description
+
+    @property
+    def flush(self) -> FlushProfile:
+        """The kernel merges the flushes of durable writes only without FUA (block/blk-flush.c).
+        Partitions and loop devices keep their cache even if they are mapped directly."""
+        measured, block = self.description.flush, self.block
+        slow = measured.slow and block.has_cache
+        keeps_cache = slow and not (block.fua or block.partition or block.file)
+        return FlushProfile(latency_us=measured.latency_us, slow=slow, keeps_cache=keeps_cache)
 
 
 class EnrolledDisks:
@@ -275,7 +286,20 @@ class EnrolledDisks:
             del self._present[before]
             self._retired.discard(before)
         self._present[spec.id] = EnrolledDisk(block, second)
+        await self.measure(spec.id, self._present[spec.id])
         log.info("disk %s enrolled at %s", spec.id, block.path)
+
+    async def measure(self, disk: DiskId, enrolled: EnrolledDisk) -> None:
+        """Stores the disk's flush latency. After a failure, the next vastskyd tries again."""
+        enrolled.timed = True
+        try:
+            await self.verify(enrolled)
+            flush = classify(*await self._disks.time_flush(enrolled.path))
+            if self.get(disk) is enrolled:
+                await self.describe(disk, lambda now: msgspec.structs.replace(now, flush=flush))
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            what = f"the flush latency of {enrolled.path} is unknown"
+            log.warning("%s: %s", what, as_vastsky_error(what, raised).message)
 
     def _block_at(self, path: str) -> BlockDevice | None:
         return next((b for b in self._blocks if path in (b.path, *b.aliases)), None)
@@ -443,6 +467,7 @@ class EnrolledDisks:
             sector_bytes=block.sector_bytes,
             disk_class=enrolled.description.disk_class or _proposed_class(block),
             integrity=block.integrity,
+            flush=enrolled.flush,
         )
 
     def candidates(self) -> tuple[CandidateStatus, ...]:

@@ -41,6 +41,12 @@ class NoDisks:
     async def turn_off_write_cache(self, path: str) -> None:
         raise _none(path)
 
+    async def restore_write_cache(self, path: str) -> None:
+        raise _none(path)
+
+    async def time_flush(self, path: str) -> tuple[float, float]:
+        raise _none(path)
+
     async def flush_extent(self, device: str) -> str:
         raise _none(device)
 

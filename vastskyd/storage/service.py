@@ -41,7 +41,6 @@ from vastskyd.storage.extent_metadata import find, with_specs
 from vastskyd.storage.extents import (
     dm_name,
     extent_status,
-    is_uncached,
     is_wanted,
     local_legs,
     pool_extent_status,
@@ -50,6 +49,7 @@ from vastskyd.storage.extents import (
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.smart_monitor import SmartMonitor
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES, Wiper
+from vastskyd.storage.write_caches import WriteCaches
 
 log = logging.getLogger(__name__)
 
@@ -119,7 +119,7 @@ class StorageRole:
         self._retry = False
         self._is_clear = False  # nothing is exported, and nothing should be
         self._test_reads: dict[DiskId, asyncio.Task[None]] = {}
-        self._cached: dict[DiskId, str] = {}
+        self._caches = WriteCaches(self._enrolled, disks)
         # The export servers that run with these settings.
         self._servers: dict[NodeId, ExportServer] = {}
 
@@ -128,7 +128,7 @@ class StorageRole:
         return {
             "disks cannot be listed": self._enrolled.scan_error,
             "disk metadata is full": self._enrolled.overflow,
-            "volumes are not served by iSCSI": "; ".join(self._cached.values()),
+            "volumes are not served by iSCSI": "; ".join(self._caches.refused.values()),
         }
 
     def disks_changed(self) -> None:
@@ -192,6 +192,7 @@ class StorageRole:
         for disk in desired.disks:
             if disk.enrol and self._enrolled.get(disk.id) is None:
                 await self._enrolled.enrol(disk)
+        await self._measure_next(desired)
         self._zeroing.update(desired)
         if self._is_clear and _is_empty(desired):  # as on most heads without disks
             return self._with_disks(desired, StorageReportedState())
@@ -268,6 +269,15 @@ class StorageRole:
             await self._exports.servers(),
             await self._kernel.dm.devices(),
         )
+
+    async def _measure_next(self, desired: StorageDesiredState) -> None:
+        """Measures a disk that an earlier release enrolled; only one, to keep the pass short."""
+        for spec in desired.disks:
+            enrolled = self._enrolled.get(spec.id)
+            if enrolled and not (enrolled.timed or enrolled.description.flush.latency_us):
+                await self._enrolled.measure(spec.id, enrolled)
+                self._changed()
+                return
 
     def _start_test_reads(self) -> None:
         """Reads from slow disks that have become idle: without requests they would stay marked as
@@ -404,14 +414,14 @@ class StorageRole:
         mapped = await self._kernel.dm.devices()
         devices = {device.name: device.device for device in mapped}
         in_use = local_legs(mapped)
-        await self._turn_off_write_caches(desired, in_use)
+        await self._caches.converge(desired.extents, in_use)
         for spec in desired.extents:
             device = devices.get(dm_name(spec))
             if spec.head is None or (spec.head, spec.id) in exported or device is None:
                 continue
             if spec.id in in_use and not spec.in_pool:
                 continue  # this host's own head still uses it directly
-            if not spec.transport.flushes_writes and spec.disk in self._cached:
+            if not spec.transport.flushes_writes and spec.disk in self._caches.refused:
                 continue
             if not (spec.in_pool or self._is_fenced(spec)):
                 continue
@@ -450,28 +460,6 @@ class StorageRole:
                 await self._exports.ensure_server(server)
                 self._servers[spec.head] = server
         return asked
-
-    async def _turn_off_write_caches(
-        self, desired: StorageDesiredState, local: Mapping[ExtentId, int]
-    ) -> None:
-        """Disables the disks' write caches in every pass, since a reset can enable them again.
-
-        Records the disks that the kernel's targets cannot export because of their cache.
-        """
-        served = {spec.disk for spec in desired.extents if not spec.transport.flushes_writes}
-        direct = {spec.disk for spec in desired.extents if spec.id in local and is_uncached(spec)}
-        self._cached = {}
-        for disk in sorted(served | direct):
-            enrolled = self._enrolled.get(disk)
-            # The setting of a partition would also slow down the other users of its disk.
-            if enrolled is None or (enrolled.block.partition and disk not in served):
-                continue
-            try:
-                await self._disks.turn_off_write_cache(enrolled.path)
-            except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
-                message = as_vastsky_error("write cache", raised).message
-                if disk in served:
-                    self._cached[disk] = message
 
     # --- extents ------------------------------------------------------------------------
 

@@ -16,6 +16,7 @@ from vastskyd.model.device_names import ISCSI_VENDOR, NQN_PREFIX
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError, VastskyError
 from vastskyd.model.ondisk.disk_metadata import (
     AREA_START_BYTES,
+    SCRATCH_OFFSET_BYTES,
     SLOT_BYTES,
     SLOT_MAGIC,
     SLOT_OFFSETS_BYTES,
@@ -143,9 +144,19 @@ class LinuxDisks:
         )
 
     async def turn_off_write_cache(self, path: str) -> None:
-        what = f"turn off the write cache of {path}"
+        what = f"set the write cache of {path}"
         act = partial(write_cache.turn_off, path)
         await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
+
+    async def restore_write_cache(self, path: str) -> None:
+        what = f"set the write cache of {path}"  # the same key, so that a late call cannot win
+        act = partial(write_cache.restore, path)
+        await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
+
+    async def time_flush(self, path: str) -> tuple[float, float]:
+        what = f"measure the flush latency of {path}"
+        act = partial(_time_flush, path)
+        return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
 
     async def flush_extent(self, device: str) -> str:
         what = f"flush {device}"
@@ -233,6 +244,8 @@ class LinuxDisks:
             sequence=sysfs.sequence(directory),
             rotational=sysfs.is_rotational(directory),
             integrity=sysfs.has_integrity(directory),
+            has_cache=write_cache.is_present(sysfs.whole(directory)),
+            fua=sysfs.attribute(sysfs.whole(directory) / "queue" / "fua") == "1",
         )
 
     async def _content(self, name: str, path: str, file: str) -> tuple[bool, str]:
@@ -388,6 +401,12 @@ def _write_ours(path: str, offset_bytes: int, content: bytes) -> None:
     _refuse_taken(path)
     _refuse_others(path)
     direct_io.write(path, offset_bytes, content)
+
+
+def _time_flush(path: str) -> tuple[float, float]:
+    _refuse_taken(path)
+    _refuse_others(path)
+    return direct_io.time_block(path, SCRATCH_OFFSET_BYTES)
 
 
 def _zero_ours_idle(path: str, offset_bytes: int, length_bytes: int) -> None:

@@ -1,4 +1,4 @@
-"""Disables or flushes the volatile write caches of disks.
+"""Disables, restores or flushes the volatile write caches of disks.
 
 The kernel's iSCSI and NVMe targets acknowledge a write that is still in the disk's cache, and md
 ignores a failed flush (drivers/md/md.c, md_end_flush). Either way a leg could lose acknowledged
@@ -47,7 +47,7 @@ def turn_off(path: str) -> None:
     """Makes the disk complete a write only when it is durable. Raises DeviceError if it cannot."""
     device = _CLASS / sysfs.kernel_name(path)
     disk = sysfs.whole(device)
-    scsi = next((disk / "device" / "scsi_disk").glob("*/cache_type"), None)  # includes SATA
+    scsi = _scsi_setting(disk)
     if scsi is not None:
         is_off = _turn_off_scsi(disk, scsi)
     elif disk.name.startswith("nvme"):
@@ -64,6 +64,35 @@ def turn_off(path: str) -> None:
             hint="move the volumes to other disks, or use NBD:"
             " `vastskyctl volume set NAME --transport nbd`",
         )
+
+
+def restore(path: str) -> None:
+    """Enables the cache of a SCSI disk that is in the state in which `turn_off` leaves it.
+
+    If the kernel knows that a cache is off, an administrator may have disabled it, and writes in
+    flight have lost their FUA flag (block/blk-core.c, submit_bio_noacct).
+    """
+    disk = _CLASS / sysfs.kernel_name(path)
+    setting = _scsi_setting(disk)
+    if setting is None or _is_through(disk):
+        return
+    with _opened(disk) as fd:
+        if _scsi_cache_is_on(fd) is not False:
+            return
+    _pass_flushes(disk)
+    sysfs.write_attribute(setting, "write back")
+    if _is_through(disk):  # also if the kernel could not read the result back
+        sysfs.write_attribute(setting, _KEEP_FLUSHING)
+        raise DeviceError(f"{path} did not enable its write cache")
+
+
+def is_present(disk: Path) -> bool:
+    """A virtio disk looks as if it had no cache from `turn_off` until the next boot."""
+    return not _is_through(disk) or (disk / "cache_type").exists()
+
+
+def _scsi_setting(disk: Path) -> Path | None:
+    return next((disk / "device" / "scsi_disk").glob("*/cache_type"), None)  # includes SATA
 
 
 def flush_extent(device: str) -> str:

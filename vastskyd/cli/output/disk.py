@@ -15,6 +15,7 @@ def show_disk(view: views.DiskView) -> None:
     free = format_size(view.size_bytes)
     if view.id:
         free += f", {format_size(view.free_bytes)} free"
+    flush = f"{view.flush_us / 1000:.2f} ms{' (slow)' * view.slow_flush}"
     print_properties(
         (
             ("Disk", f"{view.node}:{view.path} ({view.id or 'not enrolled'})"),
@@ -24,6 +25,7 @@ def show_disk(view: views.DiskView) -> None:
             ("Size", free),
             ("Zeroed", _zeroed(view)),
             ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
+            ("Flush", flush if view.flush_us else ""),
             ("State", paint(view.state)),
             ("Volumes", ", ".join(view.volumes)),
             ("Message", view.message),

@@ -167,7 +167,8 @@ def _is_in_maintenance(record: Record | None) -> bool:
 def _of_disk(record: Record | None) -> object:
     if not isinstance(record, Disk):
         return None
-    return record.node, record.state, record.drive, record.file, record.integrity
+    own_legs = record.integrity, record.flush.keeps_cache and (record.disk_class,)
+    return record.node, record.state, record.drive, record.file, own_legs
 
 
 def _of_task(record: Record | None) -> tuple[NodeId, str] | None:

@@ -17,6 +17,7 @@ from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.network import ISCSI_PORT, NVME_PORT
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import CloneSource, Snapshot
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -106,7 +107,7 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
     if attachment and attachment.state is not _UNFENCED and not failed:
         to = attachment.head
         if to == disk.node and not in_pool:
-            if volume and segment and leg and _is_looped_back(volume, segment, leg, disk):
+            if volume and segment and leg and _is_looped_back(context, volume, segment, leg, disk):
                 transport = _NBD
             else:
                 to = None
@@ -155,14 +156,17 @@ def _unwiped(
     return end_bytes - (segment.length_bytes - segment.map_bytes), end_bytes
 
 
-def _is_looped_back(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> bool:
+def _is_looped_back(
+    context: PlanningContext, volume: Volume, segment: Segment, leg: Leg, disk: Disk
+) -> bool:
     """Returns whether a head reaches the leg through NBD even on its own disk.
 
     A parity leg must not cache writes, because md releases journal entries while it flushes the
     legs (drivers/md/raid5-cache.c, r5l_do_reclaim). Partitions and loop devices keep their cache.
     A write-back leg needs NBD's errors: dm-multipath passes a disk's own on to md, which ignores
     those of flushes. NBD also hides a disk's integrity profile, which md requires to be the same on
-    all legs (drivers/md/md.c, mddev_stack_new_rdev).
+    all legs (drivers/md/md.c, mddev_stack_new_rdev). A direct raid1 leg with a remote peer runs
+    without the disk's cache, which costs more than NBD if flushes are slow.
     """
     if is_cached(volume, segment) and leg in segment.legs:
         return True
@@ -171,7 +175,12 @@ def _is_looped_back(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> b
     traits = LAYOUTS[layout]
     if traits.needs_export or (traits.has_array and disk.integrity):
         return True
-    return bool(traits.parity_legs and (disk.drive or disk.file))
+    if traits.parity_legs:
+        return bool(disk.drive or disk.file)
+    if not (disk.flush.keeps_cache and traits.has_array) or is_journal(segment.index):
+        return False
+    peers = (context.records.disk_of(each.extent) for each in segment.all_legs())
+    return any(peer is None or peer.node != disk.node for peer in peers)
 
 
 def _target_sector_bytes(volume: Volume, transport: Transport) -> int:
@@ -439,7 +448,7 @@ def _leg_spec(
     # A head reaches even its own pool through its export server. A program that writes to a volume
     # can be killed before the volume is removed, but another volume stacked on it cannot.
     own = node.id == head.id and source_volume(extent.disk) is None
-    local = own and not _is_looped_back(volume, segment, leg, disk)
+    local = own and not _is_looped_back(context, volume, segment, leg, disk)
     transport = _NBD if own else leg.transport
     ready = (
         status is not None
@@ -475,6 +484,7 @@ def _leg_spec(
         in_maintenance=node.maintenance is not None,
         # Direct writes could overtake those in an export that is being removed.
         looped_back=own and (not local or (status is not None and status.exported_to == head.id)),
+        preferred=own and disk.flush.keeps_cache and disk.disk_class == "ssd",
         # After its restart, the manager may not have heard of the head's own disks yet.
         expected=is_starting and (own or (node_status.online and node_status.seen)),
         suspect=_is_suspect(context, volume, attachment, segment, node.id),

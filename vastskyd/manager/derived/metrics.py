@@ -64,6 +64,9 @@ NODE_EXPIRY = Metric(
 DISKS = Metric("vastsky_disks", "The number of enrolled disks by their state", ("state",))
 DISK_STATE = Metric("vastsky_disk_state", "The disk's state; always 1", (*_DISK, "state"))
 DISK_SLOW = Metric("vastsky_disk_slow", "Whether the disk's latency is too high", _DISK)
+DISK_FLUSH = Metric(
+    "vastsky_disk_flush_latency_seconds", "The time for a write and a flush, measured once", _DISK
+)
 VOLUMES = Metric("vastsky_volumes", "The number of volumes by their health", ("health",))
 VOLUME_HEALTH = Metric(
     "vastsky_volume_health", "The volume's health; always 1", (*_VOLUME, "health")
@@ -119,7 +122,7 @@ COMMIT_TIME = Metric(
 METRICS = (
     PASSES, PASS_TIME, COMMIT_TIME,
     CLUSTER, CAPACITY, USED, FREE, FREE_UNREACHABLE, FREE_UNSCHEDULABLE, CA_EXPIRY, NODE, NODE_UP,
-    NODE_MAINTENANCE, NODE_EXPIRY, DISKS, DISK_STATE, DISK_SLOW,
+    NODE_MAINTENANCE, NODE_EXPIRY, DISKS, DISK_STATE, DISK_SLOW, DISK_FLUSH,
     VOLUMES, VOLUME_HEALTH, VOLUME_SIZE, VOLUME_COPIES, VOLUME_TOLERANCE, VOLUME_ATTACHED,
     VOLUME_NO_SPACE, POOL_SIZE, POOL_USED, POOL_NO_SPACE, JOBS, JOB_DONE, JOB_SIZE, WAITING,
     *service_metrics.METRICS,
@@ -206,6 +209,8 @@ def _disks(look: Look) -> Steps:
     shown = (*unhealthy, *healthy)[:SERIES_MAX]
     yield Family(DISK_STATE, (((*_disk_ids(each), disk_state(context, each)), 1) for each in shown))
     yield Family(DISK_SLOW, ((_disk_ids(each), each.slow) for each in shown))
+    timed = (each for each in shown if each.flush.latency_us)
+    yield Family(DISK_FLUSH, ((_disk_ids(each), each.flush.latency_us / 1e6) for each in timed))
 
 
 def _disk_ids(disk: Disk) -> tuple[str, str, str]:

@@ -30,6 +30,7 @@ from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuil
 from vastskyd.manager.derived.space import space_notes, space_of
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_views import count_attached
+from vastskyd.manager.rules.hosts.disks import flush_notes
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note, maintenance_notes
 from vastskyd.manager.state import alignment
 from vastskyd.manager.state.context import PlanningContext, names_of, node_paths, placement_policy
@@ -172,6 +173,7 @@ def _notes(context: PlanningContext) -> tuple[str, ...]:
         *colocation_notes(context),
         *spare_host_notes(context),
         *placement_notes(context),
+        *flush_notes(context),
         *network_notes(context),
         *unreached_notes(context),
         *maintenance_notes(context),
@@ -343,6 +345,8 @@ def _disk_view(context: PlanningContext, disk: Disk) -> DiskView:
         device=_device(context, disk),
         sector_bytes=disk.sector_bytes,
         disk_class=disk.disk_class,
+        flush_us=disk.flush.latency_us,
+        slow_flush=disk.flush.slow,
     )
     host = context.node_status[disk.node]
     return with_zeroing(view, host.disks.get(disk.id) if host.online else None)

@@ -11,6 +11,7 @@ from typing import ClassVar, Final, NamedTuple
 import msgspec
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource
+from vastskyd.model.cluster.flushes import FlushProfile
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
@@ -225,6 +226,7 @@ class Disk(SparseRecord):
         "reported": 1,
         "disk_class": 2,
         "integrity": 3,
+        "flush": 3,
     }
 
     id: DiskId
@@ -262,6 +264,7 @@ class Disk(SparseRecord):
     """Empty until its host has proposed one, which older releases do not."""
     integrity: bool = False
     """Its sectors carry protection information or other metadata."""
+    flush: FlushProfile = FlushProfile()
 
 
 class ExtentState(StrEnum):

@@ -11,6 +11,7 @@ from typing import ClassVar
 
 import msgspec
 
+from vastskyd.model.cluster.flushes import FlushProfile
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, VolumeId
 from vastskyd.model.ranges import difference
 from vastskyd.model.record import SparseRecord
@@ -50,7 +51,12 @@ class ExtentRecord(RecoveryMetadata, kw_only=True):
 class DiskDescription(SparseRecord):
     """The complete metadata of a disk. Extents and clean ranges do not overlap."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"required_features": 1, "zeroed": 2, "disk_class": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "required_features": 1,
+        "zeroed": 2,
+        "disk_class": 2,
+        "flush": 3,
+    }
 
     cluster: ClusterId
     disk: DiskId
@@ -78,6 +84,8 @@ class DiskDescription(SparseRecord):
     """
     disk_class: str = ""
     """A copy of the class in the manager's record. An older release drops it."""
+    flush: FlushProfile = FlushProfile()
+    """As measured. An older release drops it."""
 
     @property
     def area(self) -> tuple[int, int]:
@@ -159,6 +167,8 @@ SLOT_BYTES = MIB
 # not coincide with the second slot of the whole disk.
 SLOT_OFFSETS_BYTES = (64 * KIB, 64 * KIB + MIB + MIB // 2)
 AREA_START_BYTES = 4 * MIB
+# An otherwise unused block, for measuring flushes.
+SCRATCH_OFFSET_BYTES = AREA_START_BYTES - 4 * KIB
 # This many extents always fit into a slot, whatever their field values.
 EXTENTS_MAX = 800
 # The limits for legs listed per extent, and for deleted volumes remembered per disk.

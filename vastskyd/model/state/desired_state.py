@@ -228,6 +228,7 @@ class LegSpec(SparseRecord):
         "port": 1,
         "in_maintenance": 1,
         "looped_back": 2,
+        "preferred": 3,
         "expected": 2,
         "suspect": 2,
         "write_back": 2,
@@ -254,6 +255,8 @@ class LegSpec(SparseRecord):
     """The port of the storage host's vastskyd; 0 if not known."""
     in_maintenance: bool = False
     """The storage host is in maintenance: do not wait for it once it is shut down."""
+    preferred: bool = False
+    """It is on an SSD of the head, and serves all reads even if it is looped back."""
     looped_back: bool = False
     """The leg is on a disk of the head, but reached through its export server."""
     expected: bool = False

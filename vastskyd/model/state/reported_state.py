@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import ClassVar
 
+from vastskyd.model.cluster.flushes import FlushProfile
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import Transport
@@ -49,6 +50,7 @@ class DiskStatus(SparseRecord):
         "zeroed_end_bytes": 2,
         "disk_class": 2,
         "integrity": 3,
+        "flush": 3,
     }
 
     id: DiskId
@@ -84,6 +86,7 @@ class DiskStatus(SparseRecord):
     """The class in the disk's metadata, or else the one that its host proposes."""
     integrity: bool = False
     """Its sectors carry protection information or other metadata."""
+    flush: FlushProfile = FlushProfile()
 
 
 class DiskClaim(SparseRecord):

@@ -78,7 +78,8 @@ class FakeMedia:
     durable. `smart` is the disk's SMART data, unless it is `asleep`. `drive`, `file`,
     `sector_bytes`, `rotational` and `integrity` are as in ports.BlockDevice. `zero_bytes_s` is the
     wipe rate, `zeroed_bytes` counts what was wiped, and `idle_delay_s` is how long requests at idle
-    priority are held back.
+    priority are held back. `flush_s` is the result of measuring a flush. `disabled_cache` is the
+    cache that vastskyd has turned off.
     """
 
     serial: str
@@ -105,6 +106,9 @@ class FakeMedia:
     idle_delay_s: float = 0.0
     rotational: bool = False
     integrity: bool = False
+    flush_s: float = 0.0001
+    fua: bool = False
+    disabled_cache: WriteCache | None = None
 
     def _used(self) -> set[int]:
         """Returns the grains that have content or a defect."""
@@ -311,6 +315,8 @@ class FakeDisks:
             sequence=str(block.sequence),
             rotational=media.rotational,
             integrity=media.integrity,
+            has_cache=bool(media.cache or media.disabled_cache),
+            fua=media.fua,
         )
 
     async def activity(self) -> dict[str, Activity]:
@@ -330,7 +336,17 @@ class FakeDisks:
             media = self._usable(path).media
             if media.cache is not None:
                 media.cache.flush()
-                media.cache = None
+                media.cache, media.disabled_cache = None, media.cache
+
+    async def restore_write_cache(self, path: str) -> None:
+        async with self._door.step("disks.restore_write_cache"):
+            media = self._usable(path).media
+            media.cache = media.cache or media.disabled_cache
+
+    async def time_flush(self, path: str) -> tuple[float, float]:
+        async with self._door.step("disks.time_flush"):
+            media = self._usable(path).media
+            return media.flush_s + 2 * media.slow_s, media.slow_s
 
     async def flush_extent(self, device: str) -> str:
         async with self._door.step("disks.flush_extent"):

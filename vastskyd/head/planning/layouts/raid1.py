@@ -92,7 +92,7 @@ def _add_legs(draft: Draft, segment: ObservedSegment, array: MdArray) -> None:
         and not array.writes_held
         and is_quiet(array, observed)
     ):
-        draft.actions += _prefer_own_disk(array, observed)
+        draft.actions += _prefer_own_disk(segment, array, observed)
 
 
 def _read_from_all(array: MdArray) -> list[SetWriteMostly]:
@@ -104,12 +104,19 @@ def _read_from_all(array: MdArray) -> list[SetWriteMostly]:
     return [SetWriteMostly(array.device, f"/dev/{name}", on=False) for name in names]
 
 
-def _prefer_own_disk(array: MdArray, observed: ObservedDevices) -> list[SetWriteMostly]:
+def _prefer_own_disk(
+    segment: ObservedSegment, array: MdArray, observed: ObservedDevices
+) -> list[SetWriteMostly]:
     """Makes md read only from the head's local disk if that is an SSD.
 
     With rotating disks, two together are faster than one.
     """
-    own = {kernel_name(seen.device) for seen in observed.members(array) if observed.is_local(seen)}
+    preferred = {leg.extent for leg in segment.spec.legs if leg.preferred}
+    own = {
+        kernel_name(seen.device)
+        for seen in observed.members(array)
+        if observed.is_local(seen) or seen.name.extent in preferred
+    }
     others = frozenset(array.members) - own if own & array.quick else frozenset()
     return [
         SetWriteMostly(array.device, f"/dev/{name}", on=name in others)

@@ -4,12 +4,27 @@ import msgspec
 
 from vastskyd.manager.rules.hosts.disk_discovery import MATCHES, forget_retired, refused_automatic
 from vastskyd.manager.rules.hosts.disk_health import follow_report, follow_smart
+from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import SERVING, Disk, DiskState, Extent, ExtentState, Severity
+from vastskyd.model.cluster.records import (
+    SERVING,
+    CacheMode,
+    Disk,
+    DiskState,
+    Extent,
+    ExtentState,
+    FailureDomain,
+    Severity,
+)
 from vastskyd.model.ranges import with_range
 from vastskyd.model.state.reported_state import DiskCondition, DiskStatus, ExtentCondition
+
+_ADVICE = (
+    "`vastskyctl volume set NAME --cache write-back` makes small writes much faster, but a power"
+    " failure can then lose writes that the application has not flushed"
+)
 
 
 def follow_disks(context: PlanningContext) -> None:
@@ -22,22 +37,20 @@ def follow_disks(context: PlanningContext) -> None:
         if disk.state is DiskState.ENROLLING:
             if status.condition is DiskCondition.PRESENT:
                 online = msgspec.structs.replace(
-                    disk,
+                    _with_path(disk, status),
+                    path=disk.path,
                     state=DiskState.ONLINE,
                     size_bytes=status.size_bytes,
                     area_start_bytes=status.area_start_bytes,
                     area_end_bytes=status.area_end_bytes,
-                    drive=status.drive,
-                    file=status.file,
-                    integrity=status.integrity,
-                    sector_bytes=status.sector_bytes,
-                    disk_class=disk.disk_class or status.disk_class,
                     wipe=False,
                     automatic=False,
                 )
                 context.records.put(online)
                 forget_retired(context, online)
                 how = f" automatically: {MATCHES}" if disk.automatic else ""
+                if _gains_from_write_back(context, online):
+                    how += f"; a flush takes {online.flush.latency_us / 1000:.1f} ms, so {_ADVICE}"
                 for job in context.running_jobs(JobKind.ENROL, subject=disk.id):
                     context.end_job(job, f"{disk_name(disk)} enrolled{how}")
                 message = f"{disk_name(disk)} is enrolled{how}"
@@ -57,6 +70,23 @@ def follow_disks(context: PlanningContext) -> None:
             _follow_path(context, context.records.disks[disk.id], status)
             if status.smart is not None and status.condition is DiskCondition.PRESENT:
                 follow_smart(context, context.records.disks[disk.id], status.smart)
+
+
+def _gains_from_write_back(context: PlanningContext, disk: Disk) -> bool:
+    """A single host keeps its caches in either mode."""
+    return disk.flush.slow and context.records.the_cluster().copies_apart is FailureDomain.HOST
+
+
+def flush_notes(context: PlanningContext) -> tuple[str, ...]:
+    """Names one volume that write-back would speed up."""
+    records = context.records
+    for disk in records.disks.values():
+        for extent in records.extents_on(disk.id) if _gains_from_write_back(context, disk) else ():
+            volume = records.volumes.get(extent.volume)
+            if volume and volume.cache is CacheMode.WRITE_THROUGH and not volume_obstacle(volume):
+                example = f"{volume.name} on {disk_name(disk)}"
+                return (f"slow flushes limit write-through volumes, such as {example}: {_ADVICE}",)
+    return ()
 
 
 def _disks_with_news(context: PlanningContext) -> list[Disk]:
@@ -109,6 +139,7 @@ def _with_path(disk: Disk, status: DiskStatus) -> Disk:
         drive=status.drive,
         file=status.file,
         integrity=status.integrity,
+        flush=status.flush,
         sector_bytes=status.sector_bytes or disk.sector_bytes,
         disk_class=disk.disk_class or status.disk_class,
     )

@@ -111,6 +111,8 @@ class DiskView(Record):
         "zeroed_bytes": 2,
         "zeroing": 2,
         "disk_class": 2,
+        "flush_us": 3,
+        "slow_flush": 3,
     }
 
     id: DiskId
@@ -152,6 +154,10 @@ class DiskView(Record):
     unreachable."""
     disk_class: str = ""
     """The disk's class, such as `ssd` or `hdd`; empty if it has none."""
+    flush_us: int = 0
+    """The time for a 4 KiB write and a flush, in microseconds, measured once; 0 if unknown."""
+    slow_flush: bool = False
+    """Whether flushing the disk's write cache limits the speed of write-through volumes."""
 
 
 class NodeList(Record):

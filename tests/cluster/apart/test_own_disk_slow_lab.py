@@ -1,0 +1,66 @@
+"""A head whose own disk has slow flushes, and loses unflushed writes with the power."""
+
+import pytest
+
+from tools.cluster.cluster import Cluster, Writer, unite
+from tools.cluster.hosts import MANAGER, MIB, Hosts
+from tools.lab.disks import Disk
+from tools.lab.lab import Lab
+
+pytestmark = pytest.mark.lab
+
+HEAD, DISK, DEVICE = "head2", "nvme0", "/dev/vastsky/own"
+SERVER = f"/proc/$(systemctl show -P MainPID vastsky-export@{HEAD})"
+PF_MEMALLOC_NOIO = 0x80000  # include/linux/sched.h
+# Takes all available memory, and then dirties more in a file.
+PRESSURE = """
+import os, re
+available_kib = int(re.search(r"MemAvailable: +(\\d+)", open("/proc/meminfo").read())[1])
+held = [b"x" * (1 << 20) for _ in range(available_kib // 1024)]
+with open("/mnt/dirty", "wb") as file:
+    file.writelines(held[:32])
+    os.fsync(file.fileno())
+"""
+
+
+def test_memory_pressure_reboot_and_power_cut(lab_template, debs):
+    with Lab() as lab:
+        hosts = Hosts(lab, heads=(MANAGER,), stores=(HEAD,))
+        slow = Disk(DISK, 320 * MIB, flush_ms=20, volatile=True)
+        lab.up({MANAGER: [Disk(DISK, 320 * MIB)], HEAD: [slow]}, debs, hosts.prepare)
+        unite(hosts, DISK)
+        cluster, head = Cluster(lab, hosts), lab[HEAD]
+        assert [disk.node for disk in hosts.disks() if disk.slow_flush] == [HEAD]
+        for name, size in (("own", "64M"), ("swap", "160M")):
+            cluster.ctl(f"volume create {name} {size}", 90)
+            cluster.ctl(f"volume attach {name} {HEAD}", 90)
+        assert int(head.run(f"cut -d' ' -f9 {SERVER}/stat").stdout) & PF_MEMALLOC_NOIO
+        head.run(f"grep -E '^CapPrm:\\s+0+$' {SERVER}/status")
+
+        head.run(f"mkfs.ext4 -q {DEVICE} && mount {DEVICE} /mnt", 90)
+        head.run("mkswap /dev/vastsky/swap && swapon /dev/vastsky/swap", 90)
+        writer = Writer(head, "/mnt/blocks", "own", size=4 * MIB).begin()
+        writer.goes_on()
+        head.run(["python3", "-c", PRESSURE], 300)
+        head.run("grep '^pswpout [1-9]' /proc/vmstat && swapoff /dev/vastsky/swap", 120)
+        writer.end()
+        assert not head.disk_cache(DISK).counts().forced_writes
+
+        head.run("echo unflushed >/mnt/last")
+        cluster.reboot(HEAD)
+        mount_and_verify(cluster, writer)
+        assert head.get("/mnt/last") == b"unflushed\n"
+
+        writer.begin().goes_on()
+        head.kill()
+        writer.lost_power()
+        cluster.power_on(HEAD)
+        mount_and_verify(cluster, writer)
+        assert "no difference" in cluster.ctl("volume scrub own", 180).stdout
+
+
+def mount_and_verify(cluster, writer):
+    cluster[HEAD].wait_paths([DEVICE], 180)
+    cluster.healthy("own", limit_s=180)
+    cluster[HEAD].run(f"mount {DEVICE} /mnt", 90)
+    writer.verify()

@@ -1,0 +1,205 @@
+"""Disks with slow flushes keep their write cache, even below their own head."""
+
+import asyncio
+import random
+
+import pytest
+
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.caches import with_caches
+from tests.sim.fixtures.volumes import simulate
+from tests.sim.parity import parity_cluster
+from vastskyd.head.observer import observe
+from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.flushes import classify
+from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Role, Transport
+from vastskyd.model.errors import DeviceError
+from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.disks import FakeDisks
+
+HEAD, PEER = "h1", "h2"
+PAIR = {HEAD: (tuple(Role), 1), PEER: ((Role.HEAD, Role.STORAGE), 1)}
+GRAINS = 16
+SCAN_S = 35
+
+
+def run(body, make=lambda: SimCluster(1, PAIR, encryption=Encryption.NONE), **traits):
+    def with_slow_disks():
+        cluster = make()
+        for media in with_caches(cluster.world):
+            vars(media).update({"flush_s": 0.008} | traits)
+        return cluster
+
+    simulate(body, with_slow_disks)
+
+
+async def attached(cluster, head=HEAD, **options):
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=GRAINS * MIB, **options))
+    await cluster.attach(head=head)
+    await asyncio.sleep(SCAN_S)
+    return cluster.world.hosts[head]
+
+
+async def is_direct(cluster, head=HEAD):
+    observed = await observe(cluster.world.ports(head).kernel)
+    return any(map(observed.is_local, observed.legs.values()))
+
+
+async def advice(cluster):
+    notes = (await cluster.ask(requests.ShowStatus())).notes
+    return "".join(note for note in notes if "write-back" in note)
+
+
+@pytest.mark.parametrize(
+    ("write_ms", "read_ms", "is_slow"),
+    [(0.05, 0.02, False), (0.9, 0.02, False), (2, 0.1, True), (8, 0.3, True), (30, 10, False)],
+)
+def test_a_slow_cpu_or_link_is_not_a_slow_flush(write_ms, read_ms, is_slow):
+    assert classify(write_ms / 1000, read_ms / 1000).slow is is_slow
+
+
+def test_enrolment_and_status_suggest_write_back():
+    async def body(cluster):
+        disks = (await cluster.ask(requests.ListDisks())).disks
+        assert {(each.flush_us, each.slow_flush) for each in disks} == {(8000, True)}
+        jobs = (await cluster.ask(requests.ListJobs())).jobs
+        assert any("8.0 ms" in job.message and "not flushed" in job.message for job in jobs)
+        assert not await advice(cluster)
+        await attached(cluster)
+        assert "such as v on" in await advice(cluster)
+        await cluster.ask(requests.SetVolumeCache(volume="v", cache=CacheMode.WRITE_BACK))
+        assert not await advice(cluster)
+
+    run(body)
+
+
+@pytest.mark.parametrize("rotational", [False, True])
+def test_own_disk_keeps_its_cache_and_loses_no_write(rotational):
+    async def body(cluster):
+        host = await attached(cluster)
+        (media,) = host.media
+        assert media.cache is not None
+        (array,) = (await observe(cluster.world.ports(HEAD).kernel)).arrays.values()
+        assert len(array.write_mostly) == (not rotational)
+        for tag in (7, 8):  # the first round makes md flush its bitmap
+            for grain in range(GRAINS):
+                await host.write("v", grain, tag)
+        media.power_cut(random.Random(1))
+        assert list(media.data.values()).count(8) == GRAINS
+
+    run(body, rotational=rotational)
+
+
+@pytest.mark.parametrize("traits", [{"flush_s": 0.0001}, {"fua": True}, {"cache": None}], ids=str)
+def test_other_disks_are_mapped_directly(traits):
+    async def body(cluster):
+        host = await attached(cluster)
+        assert await is_direct(cluster)
+        assert bool(await advice(cluster)) == ("fua" in traits)
+        await cluster.detach()
+        await asyncio.sleep(SCAN_S)
+        assert host.media[0].cache is None
+
+    run(body, **traits)
+
+
+def test_single_host_maps_its_disks_directly():
+    async def body(cluster):
+        await attached(cluster, "n1")
+        assert await is_direct(cluster, "n1")
+        assert not await advice(cluster)
+
+    run(body, lambda: parity_cluster(1, 1, disks=2))
+
+
+def test_existing_disk_is_measured_once_and_gets_its_cache_at_the_next_attach(monkeypatch):
+    async def fail(*_):
+        raise DeviceError("not measured")
+
+    async def restart(cluster):
+        cluster.world.kill_daemon(HEAD, down_s=1)
+        await asyncio.sleep(SCAN_S)
+        (disk,) = (await cluster.ask(requests.ListDisks(node=HEAD))).disks
+        assert disk.flush_us == 8000
+
+    async def body(cluster):
+        host = await attached(cluster)
+        monkeypatch.undo()
+        await restart(cluster)
+        host.media[0].flush_s = 0.0001
+        await restart(cluster)
+        assert await cluster.redundant()
+        await cluster.do(requests.ScrubVolume(volume="v"))
+        assert await is_direct(cluster)
+        assert host.media[0].cache is None
+        await cluster.detach()
+        await cluster.attach(head=HEAD)
+        assert not await is_direct(cluster)
+        assert host.media[0].cache is not None
+        assert "leg-lost" not in await cluster.events()
+
+    monkeypatch.setattr(FakeDisks, "time_flush", fail)
+    run(body)
+
+
+def test_cache_stays_off_while_a_kernel_target_exports_the_disk():
+    async def body(cluster):
+        await attached(cluster, transport=Transport.NVME)
+        (media,) = cluster.world.hosts[PEER].media
+        assert media.cache is None
+        await cluster.ask(requests.SetVolumeTransport(volume="v", transport=Transport.NBD))
+        await cluster.until("the cache is enabled", SCAN_S, lambda: media.cache is not None)
+
+    run(body)
+
+
+def test_cache_stays_off_below_parity():
+    async def body(cluster):
+        host = await attached(cluster, "n1", layout=Layout.RAID5)
+        assert "n1" not in host.servers
+        await cluster.detach()
+        await asyncio.sleep(SCAN_S)
+        assert host.media[0].cache is None
+
+    run(body, lambda: parity_cluster(1, 3, disks=1))
+
+
+def test_own_leg_reconnects_while_the_other_holds_writes():
+    async def body(cluster):
+        host = await attached(cluster)
+        cluster.world.power_cut(PEER)
+        write = asyncio.ensure_future(host.write("v", 1, 7))
+        await asyncio.sleep(2)
+        assert not write.done()
+        host.kill_export_server(host.node)
+        await asyncio.wait_for(write, 30)
+        assert 7 in host.media[0].data.values()
+        cluster.power_on(PEER)
+        await cluster.until("redundant", 90, cluster.redundant)
+        assert not await is_direct(cluster)
+
+    run(body)
+
+
+@pytest.mark.parametrize("is_held", [False, True])
+def test_no_write_waits_for_the_export_server_after_shutdown(is_held):
+    async def body(cluster):
+        host = await attached(cluster)
+        host.mount("v")
+        cluster.world.kill_daemon(HEAD, down_s=600)
+        if is_held:
+            cluster.world.power_cut(PEER)
+        write = asyncio.ensure_future(host.write("v", 1, 7))
+        await asyncio.sleep(10)
+        ports = cluster.world.ports(HEAD)
+        await asyncio.wait_for(HeadShutdown(ports.kernel, ports.clock).run(), GENTLY_S)
+        host.kill_export_server(host.node, asked=True)
+        assert bool(write.exception()) == is_held
+        if not is_held:
+            await asyncio.wait_for(host.write("v", 2, 8), 1)
+            await asyncio.wait_for(host.flush("v"), 1)
+            host.media[0].power_cut(random.Random(1))
+            assert 8 in host.media[0].data.values()
+
+    run(body)

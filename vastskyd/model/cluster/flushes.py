@@ -1,0 +1,22 @@
+"""Classifies disks by the cost of a flush."""
+
+from vastskyd.model.record import SparseRecord
+
+_SLOW_S = 0.001
+# A write and a flush are two requests. A slow CPU or link delays each as much as a cached read.
+_OVERHEAD_READS = 4
+
+
+class FlushProfile(SparseRecord):
+    latency_us: int = 0
+    """The time for a small write and a flush; 0 until it was measured."""
+    slow: bool = False
+    keeps_cache: bool = False
+    """Concurrent writes share its slow flushes, so even its own head uses the export server."""
+
+
+def classify(durable_write_s: float, cached_read_s: float) -> FlushProfile:
+    return FlushProfile(
+        latency_us=max(1, round(durable_write_s * 1e6)),
+        slow=durable_write_s >= _SLOW_S + _OVERHEAD_READS * cached_read_s,
+    )
