@@ -408,8 +408,9 @@ async def test_rebuild_rate_and_progress(stack: Stack) -> None:
     await stack.add_legs(1)
     await md.add(stack.array, stack.legs[1], fresh=True)
     async with asyncio.timeout(15):
-        while (array := await stack.shown()) is None or array.sync_action != "recover":  # noqa: ASYNC110
+        while (array := await stack.shown()) is None or not array.sync_total_bytes:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
+    assert array.sync_action == "recover"
     assert await stack.states() == [MemberState.IN_SYNC, MemberState.RECOVERING]
     assert array.sync_total_bytes == SIZE
     assert 0 <= array.sync_done_bytes < SIZE

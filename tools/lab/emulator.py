@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import platform
+import re
 import shutil
 import subprocess
 import time
@@ -142,9 +144,19 @@ def accel_arguments(accel: str) -> list[str]:
     return ["-accel", f"tcg,thread=multi,tb-size={TCG_CODE_MIB}", "-cpu", CPU]
 
 
+def tsc_option() -> str:
+    """Returns the kernel option with the TSC frequency, which guests share with an x86 host.
+
+    A guest that calibrates it while short of CPU time gets a clock that is many times too fast.
+    """
+    found = re.search(r"^bogomips\s*: ([\d.]+)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    is_known = found and platform.machine() == "x86_64"
+    return f"tsc_early_khz={round(float(found[1]) / 2) * 1000}" if is_known else ""
+
+
 def kernel_arguments(image: Image, more: str = "") -> list[str]:
     """The arguments that boot the image's kernel directly."""
-    options = f"{KERNEL_OPTIONS} {more}".strip()
+    options = f"{KERNEL_OPTIONS} {tsc_option()} {more}".strip()
     return ["-kernel", str(image.kernel), "-initrd", str(image.initrd), "-append", options]
 
 
