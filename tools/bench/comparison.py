@@ -11,8 +11,8 @@ from tools.lab.disks import MIB
 from tools.lab.guest import Guest
 
 DISK_BYTES_S, DISK_REQUESTS_S = 4 * MIB, 40
-# About one seek and rotation of a hard disk, and well above the emulated CPU's time per request.
-FLUSH_MS = 10
+# An emulated CPU needs about this long for 32 requests, so that it does not limit a batch.
+FLUSH_MS = 100
 
 
 class Disks(StrEnum):

@@ -55,7 +55,7 @@ def run_fio(options: str, head: Guest, device: str) -> Speed:
 
 def warm_up(head: Guest, device: str) -> None:
     """Writes to each 16 MiB, so that a short run shows the steady state. md cleans its bitmap
-    within seconds of a pause, whereas DRBD's activity log stays active."""
+    after a pause of a minute or two, whereas DRBD's activity log stays active."""
     options = "--direct=1 --ioengine=libaio --iodepth=16 --bs=4k --rw=write:16380k --io_size=80k"
     head.run(f"fio --name=warm --filename={device} {options}", 120)
 

@@ -2,8 +2,8 @@
 kernel itself serves by NVMe over TCP. `./run bench --partners` runs it.
 
 Volumes of two copies have one on their head and one on the other host, as DRBD has: by NBD,
-write-through and write-back, by NVMe, and by NVMe with dm-mirror in place of md. Volumes of a
-single copy, one for each transport, are on the other host, as the disk that is served to the head.
+write-through and write-back, and by NVMe. Volumes of a single copy, one for each transport, are on
+the other host, as the disk that is served to the head.
 
 On fast disks the emulated CPUs are the bottleneck. Throttled disks take that role, as on servers.
 Disks with slow flushes show what durability costs.
@@ -21,7 +21,7 @@ from tools.bench.comparison import (
     Disks,
     compare,
 )
-from tools.bench.jobs import SMALL_FILES, Job, stop_daemons, writing
+from tools.bench.jobs import SMALL_FILES, Job, run_fio, stop_daemons, writing
 from tools.cluster.cluster import enrol, eventually, unite
 from tools.cluster.hosts import Hosts
 from tools.lab.download import download
@@ -37,7 +37,6 @@ OURS, SPARE, SERVED = "nvme0", "nvme1", "nvme2"
 TWICE = {
     "two-nbd": "--transport nbd",
     "two-nvme": "--transport nvme",
-    "two-mirror": "--transport nvme --layout mirror",
     "two-cached": "--transport nbd --cache write-back",
 }
 """The options of the volumes with two copies, by name."""
@@ -136,15 +135,16 @@ def run_without_cache(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
     hosts = [lab[HEAD], lab[STORE]]
     for name, how in twice.items():
         create(lab[HEAD], name, f"--copies 2 {how}")
-    for each in Transport:
+    singles = list(Transport) if Disks.FAST in disks and jobs != writing(jobs) else []
+    for each in singles:
         create(lab[HEAD], each, f"--copies 1 --transport {each}")
     copies = {how: attach(lab[HEAD], name) for name, how in twice.items()}
-    one = {f"one copy over {each.label}": attach(lab[HEAD], each) for each in Transport}
+    one = {f"one copy over {each.label}": attach(lab[HEAD], each) for each in singles}
     stop_daemons(lab)
     copies = {"DRBD": drbd(lab, drbd_utils)} | copies
     if Disks.FAST in disks:
         compare(Disks.FAST.heading, hosts, copies, rounds, jobs)
-    if Disks.FAST in disks and jobs != writing(jobs):
+    if singles:
         one["a raw disk over NVMe"] = nvme_tcp(lab)
         compare(f"{Disks.FAST.heading}, one remote copy", hosts, one, rounds, jobs)
     if Disks.THROTTLED in disks:
@@ -167,6 +167,8 @@ def run_with_slow_flushes(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
     copies = {how: attach(lab[HEAD], name) for name, how in twice.items()}
     stop_daemons(lab)
     copies = {"DRBD": drbd(lab, drbd_utils)} | copies
+    for device in copies.values():  # else DRBD's first run would pay for its activity log
+        run_fio("--rw=write:4092k --bs=4k --iodepth=32 --runtime=5", lab[HEAD], device)
     compare(Disks.SLOW_FLUSH.heading, hosts, copies, rounds, writing(jobs))
 
 
@@ -189,8 +191,10 @@ def run(debs: Sequence[Path], build: Path, plan: Plan) -> None:
             start(lab, debs, fast)
             run_without_cache(lab, drbd_utils, plan)
     if Disks.SLOW_FLUSH in disks:
+        # NVMe/TCP disables the cache, and such a disk is then too slow for its request timeout.
+        twice = {name: how for name, how in twice.items() if "nvme" not in how}
         slow = [Disk(name, OWN_DISK_MIB * MIB, flush_ms=FLUSH_MS) for name in twice]
         slow.append(Disk(SPARE, SIZE_MIB * MIB, flush_ms=FLUSH_MS))
         with Lab() as lab:
             start(lab, debs, {HEAD: slow, STORE: slow})
-            run_with_slow_flushes(lab, drbd_utils, plan)
+            run_with_slow_flushes(lab, drbd_utils, plan._replace(twice=twice))
