@@ -299,6 +299,7 @@ class LabWorld:
         for device in await kernel.dm.devices():
             if device.uuid.startswith(("VASTSKY-LEG", "VASTSKY-LINK")):
                 with contextlib.suppress(AssertionError):
+                    await aside(f"dmsetup resume {device.name}")
                     await aside(f"dmsetup message {device.name} 0 fail_if_no_path")
         await self._take_down()
         for nbd in await kernel.initiator.paths():

@@ -144,6 +144,30 @@ async def test_a_held_leg_queues_io_until_it_is_retried(world: World) -> None:
     assert await world.read(path, 0, 4096) == BLOCK
 
 
+@pytest.mark.parametrize("end", ["new path", "retry", "failure"])
+async def test_a_suspended_leg_still_queues(world: World, end: str) -> None:
+    path, other = await world.make_legs(2, SIZE)
+    dm = world.kernel.dm
+    leg = await dm.ensure_leg(LEG, (path,), SIZE)
+    await dm.suspend_leg(LEG)
+    assert not (await device_of(world, LEG.dm_name())).suspended, "its path works"
+    await dm.hold_leg(LEG)
+    write = asyncio.ensure_future(world.write(leg, 0, BLOCK))
+    assert await held(write)
+    await dm.suspend_leg(LEG)
+    assert (await device_of(world, LEG.dm_name())).suspended
+    assert (await dm.leg_status(LEG)).queues_io
+    assert await held(write)
+    if end == "failure":
+        await dm.stop_queueing(LEG)
+    else:
+        await (dm.retry_leg(LEG) if end == "retry" else dm.ensure_leg(LEG, (other,), SIZE))
+    await asyncio.wait([write], timeout=10)
+    assert isinstance(write.exception(), OSError) == (end == "failure")
+    assert (await dm.leg_status(LEG)).queues_io == (end != "failure")
+    assert not (await device_of(world, LEG.dm_name())).suspended
+
+
 async def test_unchanged_paths_keep_io_queued(world: World) -> None:
     (bad,) = await world.make_legs(1, SIZE)
     dm = world.kernel.dm

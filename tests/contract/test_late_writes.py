@@ -12,7 +12,8 @@ from tests.contract.nbd_fixtures import until_dead
 from tests.contract.world import World
 from tests.transports.holding_disk import SIZE_BYTES, HoldingDisk
 from tests.transports.socket_fixtures import over_socket
-from vastskyd.kernel import direct_io
+from tests.waiting import block_until
+from vastskyd.kernel import direct_io, sysfs
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.errors import BusyError, NotFoundError
@@ -115,17 +116,16 @@ async def test_requests_of_a_dead_connection_end_when_it_is_disconnected(world: 
 
 @pytest.mark.usefixtures("nodes_over_sockets")
 @pytest.mark.parametrize("is_bounded", [True, False])
-async def test_connection_outlasts_held_writes_only_with_a_short_queue(
-    world, monkeypatch, is_bounded
-):
-    if not is_bounded:
-        monkeypatch.setattr(queue_limits, "HELD_REQUESTS_MAX", queue_limits.REQUESTS)
+async def test_connection_outlasts_held_writes_only_with_a_short_queue(world, is_bounded):
     async with qemu_world() as exporting:
         disk = HoldingDisk(exporting.systemd.run_directory / "disk", holds=32)
         server = exporting.server(HEAD)
         await exporting.exports.ensure_server(server)
         await exporting.exports.add(EXPORT, str(disk.path))
         device = await connect(world, server, 1, timeout_s=0)
+        if not is_bounded:
+            queue = sysfs.BLOCK / sysfs.kernel_name(device) / "queue"
+            sysfs.write_attribute(queue / "nr_requests", str(queue_limits.REQUESTS))
         with (
             direct_io.opened(device, os.O_WRONLY | os.O_DIRECT) as fd,
             mmap.mmap(-1, 512 << 10) as data,
@@ -139,3 +139,27 @@ async def test_connection_outlasts_held_writes_only_with_a_short_queue(
         assert any(isinstance(each, OSError) for each in results) != is_bounded
         await world.kernel.initiator.disconnect(device)
         disk.close()
+
+
+async def test_flushes_end_at_the_path_of_a_write_through_export(world):
+    """The leg still accepts them, and no later connection can inherit the setting."""
+
+    def flushes(device):
+        return int(sysfs.attribute(sysfs.BLOCK / sysfs.kernel_name(device) / "stat").split()[15])
+
+    async with qemu_world() as exporting:
+        (disk,) = await world.make_legs(1, SIZE_BYTES)
+        server = exporting.server(HEAD)
+        await exporting.exports.ensure_server(server)
+        await exporting.exports.add(EXPORT, disk)
+        path = await connect(world, server, 1)
+        leg = await world.kernel.dm.ensure_leg(LEG, (path,), SIZE_BYTES)
+        queue = sysfs.BLOCK / sysfs.kernel_name(leg) / "queue"
+        assert sysfs.attribute(queue / "write_cache") == "write back"
+        assert sysfs.attribute(queue / "fua") == "1"
+        await world.write(leg, 0, b"1" * 4096)
+        await world.flush(leg)
+        assert flushes(path) == 0
+        await world.kernel.dm.remove(LEG.dm_name())
+        await world.kernel.initiator.disconnect(path)
+        await asyncio.to_thread(block_until, lambda: not sysfs.exists(path))

@@ -85,8 +85,10 @@ async def test_settings_of_an_earlier_connection_are_not_inherited(
 ) -> None:
     (disk,) = await world.make_legs(1, SIZE)
     served = await world.serve(disk)
-    monkeypatch.setattr(queue_limits, "USABLE_FLAGS", 0xFFFF)
-    index = connect_with_all_offers(served)
+    with monkeypatch.context() as other_program:
+        other_program.setattr(queue_limits, "USABLE_FLAGS", 0xFFFF)
+        other_program.setattr(netlink, "_DESTROY_ON_DISCONNECT", 0)
+        index = connect_with_all_offers(served)
     assert zeroes_at_once(index) > SIZE
     family = netlink.family()
     assert family is not None

@@ -6,6 +6,7 @@ tests/cluster/apart/test_durability_lab.py covers the kernel's targets, NFS and 
 import asyncio
 import os
 import random
+import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -25,6 +26,7 @@ from vastskyd.model.units import MIB
 from vastskyd.ports.transport import Export
 from vastskyd.ports.use_servers import UseExport
 from vastskyd.transports.nbd import target
+from vastskyd.transports.nbd.handshake import WRITE_THROUGH, negotiate
 
 __all__ = ["world"]
 
@@ -142,3 +144,20 @@ async def test_shared_volume_passes_discards_on(world, tmp_path):
             client.completion()
             assert not any(client.read(0, MIB))
         await world.down()
+
+
+def promises_write_through(port, name):
+    with socket.create_connection(("127.0.0.1", port), 10) as connection:
+        return negotiate(connection, name, None)[1].write_through
+
+
+async def test_only_a_write_through_export_of_a_new_server_promises_it(world):
+    with volatile_device(512) as (device, _):
+        assert promises_write_through(*await extent(world, device))
+        port, name = await write_back_extent(world, device)
+        assert not promises_write_through(port, name)
+        async with world.exports._server(HEAD) as qmp:  # as if 0.4.0 had started it
+            await qmp.execute("object-del", 5, id=WRITE_THROUGH)
+        await world.exports.end_paths(HEAD, EXPORT.extent, EXPORT.epoch)
+        assert not promises_write_through(port, EXPORT.name)
+        await world.exports.stop_server(HEAD)

@@ -1,6 +1,6 @@
 """Decides when a leg without a working path counts as failed."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 import msgspec
@@ -23,6 +23,7 @@ from vastskyd.ports.transport import LegPath
 # A second I/O error within this time, over a new connection, is blamed on the disk.
 _STRIKE_MEMORY_S = 60.0
 _TRY_AGAIN_S = 5.0
+_SUSPEND_AGAIN_S = 0.5
 # Longer than md's safe_mode_delay, after which an array shows that it refuses writes.
 _VERDICT_S = 7.0
 # Enough for a slow host to assemble a segment without a broken leg, if the others suffice.
@@ -55,6 +56,7 @@ class _Watched:
     struck_s: float | None = None
     broken: bool = False
     tried_s: float = 0.0
+    suspend_at_s: float = 0.0
     dead: frozenset[str] = frozenset()
     refused: bool = False
     refused_s: float | None = None
@@ -174,6 +176,19 @@ class LegMonitor:
                         was_lost = wanted.extent in failures and failures[wanted.extent].cache_lost
                         failures[wanted.extent] = LegFailure(True, "its disk is lost", was_lost)
         return Watching(failures, tuple(cut), tuple(revive))
+
+    def to_suspend(
+        self, observed: ObservedDevices, desired: HeadDesiredState, now_s: float
+    ) -> Iterator[LegName]:
+        """Returns the legs whose queued I/O dm-multipath resubmits in a busy loop. Call it after
+        `look`. Shared volumes are left out: a link takes failed read-ahead for a failed path."""
+        unshared = {spec.id for spec in desired.volumes if not spec.shared}
+        for extent, leg in observed.legs.items():
+            watched = self._watched[extent, leg.name.epoch]
+            spins = leg.queues_io and not leg.suspended and leg.failed.issuperset(leg.paths)
+            if spins and leg.name.volume in unshared and now_s >= watched.suspend_at_s:
+                watched.suspend_at_s = now_s + _SUSPEND_AGAIN_S
+                yield leg.name
 
     def _try_again(self, watched: _Watched, leg: ObservedLeg, now_s: float) -> bool:
         """Returns whether to try a broken leg again: its disk may have been plugged in again, or a

@@ -294,6 +294,7 @@ def _leg(name: LegName, device: DmDevice, status: MultipathStatus) -> ObservedLe
         frozenset(path for path, state in status.paths if state is PathCondition.FAILED),
         status.queues_io,
         device.size_bytes,
+        device.suspended,
     )
 
 

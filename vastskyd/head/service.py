@@ -3,6 +3,8 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Container, Mapping
+from contextlib import suppress
+from functools import partial
 
 import msgspec
 
@@ -67,6 +69,15 @@ _TICK_S = 1.0
 _REST_MIN_S = 0.01
 # Journals are small, and a failover waits for their resync.
 _JOURNAL_RATES_KIB_S = (200_000, 200_000)
+# Bursts of writes then find their regions still marked. md also updates the progress of a sync at
+# this interval (bitmap_cond_end_sync in drivers/md/md-bitmap.c), so a sync gets md's default.
+_BITMAP_DELAY_S, _SYNC_BITMAP_DELAY_S = 60, 5
+
+
+class _SyncSettings(msgspec.Struct, frozen=True):
+    min_kib_s: int
+    max_kib_s: int
+    bitmap_delay_s: int
 
 
 class _Act(msgspec.Struct, frozen=True):
@@ -126,7 +137,7 @@ class HeadRole:
         self._waits = LegWaits()
         self._users: dict[VolumeId, tuple[str, ...]] = {}
         self._snapshot_users: dict[VolumeId, tuple[str, ...]] = {}
-        self._rates: dict[str, tuple[int, int]] = {}
+        self._rates: dict[str, _SyncSettings] = {}
         self._problems: dict[VolumeId, VastskyError] = {}
         self._plan: dict[VolumeId, Memo[..., Plan]] = {}
         self._desired: HeadDesiredState | None = None
@@ -262,7 +273,9 @@ class HeadRole:
         for device in seen.cut:
             self._cut(device)
         for leg in seen.revive:
-            self._revive(leg)
+            self._start(leg.dm_name(), partial(self._kernel.dm.retry_leg, leg))
+        for leg in self._monitor.to_suspend(observed, desired, self._clock.monotonic_s()):
+            self._start(leg.dm_name(), partial(self._suspend, leg))
         self._follow_uses(desired, observed, busy)
         plans = self._plans(desired, observed, seen.failures)
         self._server.look(desired, observed, plans)
@@ -460,8 +473,9 @@ class HeadRole:
         """Disconnects in the background, since the kernel may wait for the dead connection."""
         self._start(device, lambda: self._kernel.initiator.disconnect(device))
 
-    def _revive(self, leg: LegName) -> None:
-        self._start(leg.dm_name(), lambda: self._kernel.dm.retry_leg(leg))
+    async def _suspend(self, leg: LegName) -> None:
+        with suppress(NotFoundError):
+            await self._kernel.dm.suspend_leg(leg)
 
     def _start(self, what: str, act: Callable[[], Awaitable[None]]) -> None:
         running = self._background.get(what)
@@ -511,15 +525,19 @@ class HeadRole:
     async def _set_rates(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
         usual = (desired.sync_rate_min_kib_s, desired.sync_rate_max_kib_s)
         arrays = {
-            array.device: _JOURNAL_RATES_KIB_S if is_journal(number) else usual
+            array.device: _SyncSettings(
+                *(_JOURNAL_RATES_KIB_S if is_journal(number) else usual),
+                _BITMAP_DELAY_S if array.sync_action == "idle" else _SYNC_BITMAP_DELAY_S,
+            )
             for (_, number), array in observed.arrays.items()
             if array.running
         }
         self._rates = {device: r for device, r in self._rates.items() if device in arrays}
-        for device, rate in sorted(arrays.items()):
-            if self._rates.get(device) != rate:
-                await self._kernel.md.set_sync_rate(device, *rate)
-                self._rates[device] = rate
+        for device, settings in sorted(arrays.items()):
+            if self._rates.get(device) != settings:
+                await self._kernel.md.set_sync_rate(device, settings.min_kib_s, settings.max_kib_s)
+                await self._kernel.md.set_bitmap_delay(device, settings.bitmap_delay_s)
+                self._rates[device] = settings
 
     # --- volumes with users -------------------------------------------------------------
 

@@ -123,8 +123,11 @@ class DeviceMapper(Protocol):
         """Fails all paths of the leg, so that its I/O is queued. It does not wait for I/O."""
 
     async def suspend_leg(self, name: MultipathName) -> None:
-        """Suspends a leg that has no working path until it gets another table. Its I/O then waits
-        without using the CPU. A leg that does not queue I/O is left alone."""
+        """Suspends a leg or link that queues I/O, which then waits without using the CPU.
+        Read-ahead fails meanwhile. ensure_leg, retry_leg and stop_queueing resume the device.
+
+        A leg is left alone unless all its paths have failed and have no requests in flight.
+        """
 
     async def retry_leg(self, name: MultipathName) -> None:
         """Reinstates failed paths and retries queued I/O."""

@@ -216,6 +216,9 @@ class Md(Protocol):
         """Sets the rate of a resync: `min_kib_s` while the array is in use, otherwise up to
         `max_kib_s`. If the maximum is lower, it applies in both cases."""
 
+    async def set_bitmap_delay(self, device: str, delay_s: int) -> None:
+        """Keeps a region marked in the bitmap for one to two such periods after its last write."""
+
     async def start_check(self, device: str) -> None:
         """Starts an md check, which reads all in-sync legs and counts mismatches without changing
         anything. A running check continues. Raises BusyError during any other sync action. A parity

@@ -28,6 +28,7 @@ class ObservedLeg(msgspec.Struct, frozen=True):
     failed: frozenset[str]
     queues_io: bool
     size_bytes: int = 0
+    suspended: bool = False
 
 
 class ObservedVolume(msgspec.Struct, frozen=True):

@@ -3,22 +3,30 @@
 These functions run in the threads of the call worker.
 """
 
-from vastskyd.kernel import sysfs
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from vastskyd.kernel import flushes, sysfs
 from vastskyd.kernel.devicemapper import active_table, ioctl, tables
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
-from vastskyd.model.device_names import MultipathName
+from vastskyd.model.device_names import LegName, MultipathName
 from vastskyd.ports.devicemapper import MultipathStatus, PathCondition
 
-# A sequence lock for each device: its number is odd while `ensure` runs.
+# A sequence lock for each device: its number is odd while it is being suspended or resumed.
 _set_ups: dict[str, int] = {}
 
 
 def ensure(name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
     table = tables.leg(tuple(sysfs.device_number(path) for path in paths), size_bytes)
-    dm_name = name.dm_name()
+    with flushes.sent(map(sysfs.kernel_name, paths)), _changing(name.dm_name()):
+        return active_table.ensure(name.dm_name(), name.dm_uuid(), table, ioctl.INTERNAL)
+
+
+@contextmanager
+def _changing(dm_name: str) -> Iterator[None]:
     number = _set_ups[dm_name] = _set_ups.get(dm_name, 0) | 1
     try:
-        return active_table.ensure(dm_name, name.dm_uuid(), table, ioctl.INTERNAL)
+        yield
     finally:
         _set_ups[dm_name] = number + 1
 
@@ -29,17 +37,36 @@ def forget(dm_name: str) -> None:
 
 
 def status(name: MultipathName) -> MultipathStatus:
-    """Returns the state of the paths and of queueing. While its table is replaced, a bio-based leg
+    """Returns the state of the paths and of queueing. From the start of a suspend, a bio-based leg
     shows no queue_if_no_path (multipath_presuspend in drivers/md/dm-mpath.c), although its I/O is
-    requeued. No flag of the device shows that."""
+    requeued."""
     dm_name = name.dm_name()
     number = _set_ups.get(dm_name, 0)
     table = tables.read_leg(active_table.read_own(dm_name, name.dm_uuid()))
-    replaced = number % 2 == 1 or _set_ups.get(dm_name, 0) != number
-    return MultipathStatus(
-        paths=tuple((sysfs.number_name(path), state) for path, state in _conditions(name)),
-        queues_io=table is not None and (table.queues_io or replaced),
+    queues_io = table is not None and (
+        table.queues_io
+        or (_is_suspended(dm_name) and _has_no_path(name))
+        or number % 2 == 1
+        or _set_ups.get(dm_name, 0) != number
     )
+    paths = tuple((sysfs.number_name(path), state) for path, state in _conditions(name))
+    return MultipathStatus(paths, queues_io)
+
+
+def _is_suspended(dm_name: str) -> bool:
+    return bool(ioctl.call(Command.DEV_STATUS, dm_name).flags & Flag.SUSPEND)
+
+
+def _has_no_path(name: MultipathName) -> bool:
+    return all(state is PathCondition.FAILED for _, state in _conditions(name))
+
+
+def _send(dm_name: str, message: str) -> None:
+    """Sends a message to the target. A suspended one would refuse it (multipath_message)."""
+    if _is_suspended(dm_name):
+        with _changing(dm_name):
+            ioctl.call(Command.DEV_SUSPEND, dm_name, udev=ioctl.INTERNAL)
+    ioctl.call(Command.TARGET_MESSAGE, dm_name, message=message)
 
 
 def _conditions(name: MultipathName) -> tuple[tuple[str, PathCondition], ...]:
@@ -54,7 +81,7 @@ def stop_queueing(name: MultipathName) -> None:
 
 
 def fail_if_no_path(dm_name: str) -> None:
-    ioctl.call(Command.TARGET_MESSAGE, dm_name, message="fail_if_no_path")
+    _send(dm_name, "fail_if_no_path")
 
 
 def set_paths(name: MultipathName, wanted: PathCondition) -> None:
@@ -62,11 +89,19 @@ def set_paths(name: MultipathName, wanted: PathCondition) -> None:
     verb = "fail_path" if wanted is PathCondition.FAILED else "reinstate_path"
     for number, state in _conditions(name):
         if state is not wanted:
-            ioctl.call(Command.TARGET_MESSAGE, name.dm_name(), message=f"{verb} {number}")
+            _send(name.dm_name(), f"{verb} {number}")
 
 
 def suspend(name: MultipathName) -> None:
     table = tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid()))
-    if table is not None and table.queues_io:
+    if table is None or not table.queues_io:
+        return
+    if isinstance(name, LegName) and not (_has_no_path(name) and all(map(_is_idle, table.paths))):
+        return
+    with _changing(name.dm_name()):
         flags = Flag.SUSPEND | Flag.NOFLUSH | Flag.SKIP_LOCKFS
         ioctl.call(Command.DEV_SUSPEND, name.dm_name(), flags=flags)
+
+
+def _is_idle(number: str) -> bool:
+    return set((sysfs.attribute(f"/sys/dev/block/{number}/inflight") or "").split()) <= {"0"}

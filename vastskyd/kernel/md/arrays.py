@@ -55,8 +55,7 @@ _RESYNC_TRIES = 100
 _JOURNAL_PAGE_BYTES = 4096
 
 # How long an array stays marked as active after its last write. md's default is 0.2 s. Each later
-# write would wait for a superblock on every leg, and cause another one afterwards. The bitmap keeps
-# its marks for as long anyway.
+# write would wait for a superblock on every leg, and cause another one afterwards.
 SAFE_MODE_DELAY_S = 5
 
 # Only for legs whose bad block log lists no data sectors (legs_to_assemble, lacks_data).
@@ -354,12 +353,20 @@ class LinuxMd:
         )
 
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
-        directory = attributes.directory(sysfs.kernel_name(device))
         # In md a higher minimum overrides the maximum. Its default of 1000 KiB/s would make a
         # rebuild under load last for weeks. It refuses a minimum of 0.
         least = max(1, min(min_kib_s, max_kib_s))
-        await self._write(device, directory / "sync_speed_min", str(least), "set rate")
-        await self._write(device, directory / "sync_speed_max", str(max_kib_s), "set rate")
+        await self._tune(device, "sync_speed_min", least)
+        await self._tune(device, "sync_speed_max", max_kib_s)
+
+    async def set_bitmap_delay(self, device: str, delay_s: int) -> None:
+        await self._tune(device, "bitmap/time_base", delay_s)
+
+    async def _tune(self, device: str, name: str, value: int) -> None:
+        """Sets an attribute that needs no lock in md, even while another call is blocked."""
+        what, array = f"set {name} of {device}", attributes.directory(os.path.basename(device))
+        act = partial(sysfs.write_attribute, array / name, str(value))
+        await self._calls.call(partial(_translate_errors, what, act), CALL_TIMEOUT_S, what)
 
     async def start_check(self, device: str) -> None:
         if attributes.journal_of(os.path.basename(device)):

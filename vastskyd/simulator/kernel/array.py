@@ -28,7 +28,6 @@ T = TypeVar("T")
 DATA_GRAIN = MD_DATA_OFFSET_BYTES // GRAIN_BYTES
 SUPER_GRAIN = 0
 SAFE_MODE_DELAY_S = 5.0
-BITMAP_DELAY_S = 10.0
 DEFAULT_RATE_KIB_S = 200_000
 
 
@@ -54,6 +53,7 @@ class FakeArray(Block):
         self.clean = True
         self.writable = False
         self.slow_bitmap = False
+        self.bitmap_delay_s = 5
         self.need_resync = 0
         self.rate_kib_s = DEFAULT_RATE_KIB_S
         self.sync_action = "idle"
@@ -298,7 +298,9 @@ class FakeArray(Block):
                 continue
             if not self.need_resync and not self.clean:
                 self._now_clean(True)
-            await asyncio.sleep(BITMAP_DELAY_S)
+            idle_s = loop.time()
+            while seen == self._writes and loop.time() < idle_s + 2 * self.bitmap_delay_s:  # noqa: ASYNC110
+                await asyncio.sleep(SAFE_MODE_DELAY_S)
             if seen == self._writes and not self._in_flight:
                 await self._clear_bits()
                 return

@@ -345,7 +345,13 @@ class FakeMd:
 
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
         async with self._door.step("md.set_sync_rate"):
-            self._array(device).set_rate(max_kib_s)
+            with contextlib.suppress(NotFoundError):
+                self._array(device).set_rate(max_kib_s)
+
+    async def set_bitmap_delay(self, device: str, delay_s: int) -> None:
+        async with self._door.step("md.set_bitmap_delay"):
+            with contextlib.suppress(NotFoundError):
+                self._array(device).bitmap_delay_s = delay_s
 
     async def start_check(self, device: str) -> None:
         async with self._door.step("md.start_check"):

@@ -28,6 +28,9 @@ _REPLY_MAX_BYTES = 16 * 1024
 _REPLIES_MAX = 32
 _NAME_MAX_BYTES = 4096
 
+WRITE_THROUGH = "vastsky-write-through"
+"""The description of an export whose writes are durable when they are acknowledged."""
+
 
 class Option(IntEnum):
     STARTTLS = 5
@@ -47,6 +50,7 @@ class Reply(IntEnum):
 
 class Info(IntEnum):
     EXPORT = 0
+    DESCRIPTION = 2
     BLOCK_SIZE = 3
 
 
@@ -56,6 +60,7 @@ class Negotiated(msgspec.Struct, frozen=True):
     size_bytes: int
     flags: int
     minimum_block_bytes: int
+    write_through: bool = False
 
 
 def negotiate(
@@ -106,16 +111,16 @@ def _go(connection: socket.socket, export_name: str) -> Negotiated:
     name = export_name.encode()
     if len(name) > _NAME_MAX_BYTES:
         raise DeviceError("the export's name is too long for NBD")
-    wanted = struct.pack(">HH", 1, Info.BLOCK_SIZE)
+    wanted = struct.pack(">HHH", 2, Info.BLOCK_SIZE, Info.DESCRIPTION)
     _send_option(connection, Option.GO, struct.pack(">I", len(name)) + name + wanted)
     size = flags = None
-    minimum = 1
+    minimum, write_through = 1, False
     for _ in range(_REPLIES_MAX):
         kind, content = _receive_reply(connection, Option.GO)
         if kind == Reply.ACK:
             if size is None or flags is None:
                 raise DeviceError("the NBD server did not report the export's size")
-            return Negotiated(size, flags, minimum)
+            return Negotiated(size, flags, minimum, write_through)
         if kind != Reply.INFO:
             raise _refusal(kind, content, export_name)
         what = struct.unpack_from(">H", content)[0] if len(content) >= 2 else None
@@ -123,6 +128,8 @@ def _go(connection: socket.socket, export_name: str) -> Negotiated:
             size, flags = struct.unpack_from(">QH", content, 2)
         elif what == Info.BLOCK_SIZE and len(content) >= 14:
             (minimum,) = struct.unpack_from(">I", content, 2)
+        elif what == Info.DESCRIPTION:
+            write_through = content[2:] == WRITE_THROUGH.encode()
     raise DeviceError("the NBD server sends too many replies")
 
 

@@ -18,7 +18,7 @@ from typing import TypeVar
 
 import msgspec
 
-from vastskyd.kernel import direct_io, sysfs
+from vastskyd.kernel import direct_io, flushes, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.device_names import PathName, UseName
@@ -210,7 +210,11 @@ def _connect(family: Family, path: PathName, to: _To) -> int:
     """Returns the index of the connected device."""
     connection, negotiated = _handshake(to)
     with connection:
-        return _hand_over(family, connection, negotiated, path, to)
+        index = _hand_over(family, connection, negotiated, path, to)
+    # A path that asked for write-back may replace a local disk, whose cache is still unflushed.
+    if negotiated.write_through and not path.cache:
+        flushes.omit(f"nbd{index}")
+    return index
 
 
 def _disconnect(family: Family, index: int) -> None:

@@ -42,6 +42,7 @@ _GROUP_ID = 2
 
 _SOCKET_ITEM = 1
 _SOCKET_FD = 1
+_DESTROY_ON_DISCONNECT = 1
 
 _RECEIVE_BYTES = 64 * 1024
 TIMEOUT_S = 10.0
@@ -120,7 +121,7 @@ def encode_connect(connection: Connection) -> bytes:
             attribute(Attribute.TIMEOUT, struct.pack("=Q", connection.timeout_s)),
             attribute(Attribute.DEAD_CONN_TIMEOUT, struct.pack("=Q", connection.dead_timeout_s)),
             attribute(Attribute.SERVER_FLAGS, struct.pack("=Q", connection.server_flags)),
-            attribute(Attribute.CLIENT_FLAGS, struct.pack("=Q", 0)),
+            attribute(Attribute.CLIENT_FLAGS, struct.pack("=Q", _DESTROY_ON_DISCONNECT)),
             attribute(Attribute.SOCKETS | _NESTED, one_socket),
             attribute(Attribute.BACKEND_IDENTIFIER, connection.backend_identifier.encode() + b"\0"),
         )
@@ -196,20 +197,20 @@ def connect(nbd: Family, connection: Connection) -> int:
     """Hands the socket to the kernel. Returns the index of the connected device."""
     usable = connection.server_flags & queue_limits.USABLE_FLAGS
     content = encode_connect(msgspec.structs.replace(connection, server_flags=usable))
-    for index in queue_limits.choices():
-        wanted = b"" if index is None else attribute(Attribute.INDEX, struct.pack("=I", index))
+    refusal = None
+    for index in queue_limits.new_indexes():
+        wanted = attribute(Attribute.INDEX, struct.pack("=I", index))
         try:
-            answer = exchange(nbd.number, Command.CONNECT, content + wanted)
+            exchange(nbd.number, Command.CONNECT, content + wanted)
         except OSError as error:
-            if index is None or error.errno not in (errno.EBUSY, errno.EEXIST):
+            # Another connection has taken the index, or its last device is still being removed.
+            if error.errno not in (errno.EBUSY, errno.EEXIST, errno.EINVAL):
                 raise
-            continue  # another connection has taken this device
-        if Attribute.INDEX not in answer:
-            raise DeviceError("the NBD driver did not say which device it connected")
-        (connected,) = struct.unpack("=I", answer[Attribute.INDEX])
-        queue_limits.bound(connected, connection.timeout_s)
-        return int(connected)
-    raise DeviceError("the NBD driver has no free device that could be used")
+            refusal = error.strerror
+        else:
+            queue_limits.bound(index, connection.timeout_s)
+            return index
+    raise DeviceError(f"the NBD driver refuses a new device: {refusal}", hint="see `journalctl -k`")
 
 
 def disconnect(nbd: Family, index: int) -> None:

@@ -17,6 +17,7 @@ from vastskyd.model.errors import DECODE_ERRORS, DamagedError, InvalidError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.record import Record
 from vastskyd.ports.transport import Export, ExportServer
+from vastskyd.transports.nbd.handshake import WRITE_THROUGH
 
 SETTINGS_ID = "vastsky-settings"
 _TLS_ID = "vastsky-tls"
@@ -51,6 +52,7 @@ def start_server(server: ExportServer, tls_dir: Path) -> tuple[Command, ...]:
         options |= {"tls-creds": _TLS_ID, "tls-authz": _AUTHZ_ID}
     inet = {"host": listen_host(server.addresses), "port": str(server.port)}
     options["addr"] = {"type": "inet", "data": inet}
+    commands.append(("object-add", {"qom-type": "authz-list", "id": WRITE_THROUGH}))
     return (*commands, ("nbd-server-start", options), write_settings(server))
 
 
@@ -185,6 +187,19 @@ def add_export(export: Export, *, write_back: bool = False) -> Command:
         "writable": True,
         "writethrough": not write_back,
     }
+
+
+def with_promise(add: Command, objects: object) -> Command:
+    """Returns the command so that a write-through export tells its head to omit flushes.
+
+    `objects` is qom-list of /objects. Servers that 0.4.0 started lack the marker from
+    start_server; they can acknowledge a write before its flush (see add_threaded_node).
+    """
+    name, arguments = add
+    items = objects if isinstance(objects, list) else []
+    if arguments["writethrough"] and any(item.get("name") == WRITE_THROUGH for item in items):
+        return name, arguments | {"description": WRITE_THROUGH}
+    return add
 
 
 def read_exports(head: NodeId, answer: object) -> tuple[Export, ...]:

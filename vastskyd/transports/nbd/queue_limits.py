@@ -6,7 +6,7 @@ send the request, so it includes the time for earlier requests that wait for the
 
 import contextlib
 from collections.abc import Iterator
-from pathlib import Path
+from itertools import count, islice
 
 from vastskyd.kernel import sysfs
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S
@@ -45,27 +45,11 @@ def bound(index: int, timeout_s: int) -> None:
         sysfs.write_attribute(queue / "max_sectors_kb", str(REQUEST_KIB))
 
 
-def choices() -> tuple[int | None, ...]:
-    """Returns the indexes of devices to try, in order. None leaves the choice to the driver, which
-    takes the first unused device.
+def new_indexes() -> Iterator[int]:
+    """Returns some indexes at which the driver has no device yet.
 
-    Unused devices that may send WRITE_ZEROES are skipped. Another program's connection has allowed
-    it, and the driver never takes that back (drivers/block/nbd.c, nbd_set_size, 6.12).
+    A device keeps its queue settings after a connection, including WRITE_ZEROES (nbd_set_size in
+    drivers/block/nbd.c) and omitted flushes. So each connection gets a device of its own.
     """
-    devices = dict(_devices())
-    unused = [index for index, device in devices.items() if not (device / "pid").exists()]
-    clean = sorted(index for index in unused if not _zeroes(devices[index]))
-    if len(clean) == len(unused):
-        return (None,)
-    new = max(devices) + 1
-    return (*clean, *range(new, new + _NEW_MAX))
-
-
-def _devices() -> Iterator[tuple[int, Path]]:
-    for name in sysfs.names(sysfs.BLOCK):
-        if name.startswith("nbd") and name[3:].isdigit():
-            yield int(name[3:]), sysfs.BLOCK / name
-
-
-def _zeroes(device: Path) -> bool:
-    return sysfs.attribute(device / "queue" / "write_zeroes_max_bytes") not in (None, "0")
+    taken = set(sysfs.names(sysfs.BLOCK))
+    return islice((index for index in count() if f"nbd{index}" not in taken), _NEW_MAX)

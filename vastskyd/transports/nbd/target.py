@@ -329,9 +329,11 @@ async def _threads(qmp: Qmp) -> list[str]:
 async def _add_export(qmp: Qmp, export: Export, device: str, *, write_back: bool = False) -> None:
     """Adds the export. The thread is named each time, because a node returns to the main thread
     when its export is removed (block.c, bdrv_root_unref_child)."""
+    objects = await qmp.execute("qom-list", QMP_TIMEOUT_S, path="/objects")
     command = qmp_commands.add_export(export, write_back=write_back)
+    command = qmp_commands.with_promise(command, objects)
     wanted = io_threads.thread_id(device)
-    await _execute(qmp, io_threads.in_thread(command, wanted, await _threads(qmp)))
+    await _execute(qmp, io_threads.in_thread(command, wanted, io_threads.read_threads(objects)))
 
 
 async def _device_of(qmp: Qmp, extent: ExtentId) -> str:

@@ -196,6 +196,10 @@ class DmBlock(Block):
         await self.suspend()
 
     @property
+    def is_busy(self) -> bool:
+        return bool(self._on_paths)
+
+    @property
     def suspended(self) -> bool:
         return self._suspended
 
@@ -424,7 +428,7 @@ class FakeDm:
             block = self._leg(name)
             if isinstance(block.table, MultipathTable):
                 block.table.queues_io = False
-                block.woken()
+                block.resume()
 
     async def hold_leg(self, name: MultipathName) -> None:
         async with self._door.step("dm.hold_leg"):
@@ -437,6 +441,8 @@ class FakeDm:
         async with self._door.step("dm.suspend_leg"):
             block = self._leg(name)
             if isinstance(block.table, MultipathTable) and block.table.queues_io:
+                if isinstance(name, LegName) and (block.is_busy or block.table.next_path()):
+                    return
                 what, key = f"suspend {name.dm_name()}", f"dm:{name}"
                 await self._kernel.call(what, block.suspend(), CALL_TIMEOUT_S, exclusive_key=key)
 
@@ -445,7 +451,7 @@ class FakeDm:
             block = self._leg(name)
             if isinstance(block.table, MultipathTable):
                 block.table.failed.clear()
-                block.woken()
+                block.resume()
 
     def _leg(self, name: MultipathName) -> DmBlock:
         block = self._own(name.dm_name(), name.dm_uuid())
