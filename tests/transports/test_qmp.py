@@ -68,10 +68,18 @@ async def test_answer_after_events() -> None:
         assert await ask(path) == [1]
 
 
-@pytest.mark.parametrize("stale", [GREETING, b'{"event": "BLOCK_EXPORT_DELETED"}\r\n'])
-async def test_answer_after_a_stale_message(stale: bytes) -> None:
+@pytest.mark.parametrize("comes_first", [True, False])
+@pytest.mark.parametrize(
+    "stale",
+    [
+        GREETING,
+        b'{"event": "BLOCK_EXPORT_DELETED"}\r\n',
+        *(b'{"id": %d, "return": []}\r\n' % number for number in (1, 2, 74)),
+    ],
+)
+async def test_answer_after_a_stale_message(stale: bytes, comes_first: bool) -> None:
     async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(stale + GREETING)
+        writer.write(stale + GREETING if comes_first else GREETING + stale)
         for number in (1, 2):
             await reader.readline()
             writer.write(b'{"id": %d, "return": [%d]}\r\n' % (number, number))

@@ -101,9 +101,9 @@ class Qmp:
         return None if self._writer.is_closing() else self.pid
 
     async def greet(self) -> None:
-        """Waits for the greeting, which an event for the previous client can precede."""
+        """Waits for the greeting, which messages for the previous client can precede."""
         for _ in range(_EVENTS_MAX):
-            if "event" not in (greeting := await self._message()):
+            if not {"event", "id"} & (greeting := await self._message()).keys():
                 break
         if "QMP" not in greeting:
             raise QmpProtocolError(f"the greeting is not QMP's: {str(greeting)[:200]}")
@@ -120,6 +120,9 @@ class Qmp:
             message = await self._message()
             # A client that connects right after another has ended may get two greetings.
             if "event" in message or "QMP" in message:
+                continue
+            # It also gets the answer that the other did not wait for, before its own first one.
+            if message.get("id") != number and 1 in (number, message.get("id")):
                 continue
             if message.get("id") != number or ("return" in message) == ("error" in message):
                 raise QmpProtocolError(f"an unexpected answer: {str(message)[:200]}")
