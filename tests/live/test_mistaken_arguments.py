@@ -51,7 +51,7 @@ MISTAKES = [
     ("volume set data --label a --class a/b", 2, "a/b"),
     ("volume set data --label a --copies 4", 7, "host"),
     ("volume set data --label a --shared", 4, "attached"),
-    ("volume set idle --shared --cache write-back", 4, "write-back"),
+    ("volume set idle --transport iscsi --cache write-back", 4, "write-back"),
     ("volume set vm --no-shared --cache write-back", 4, "write-back"),
     ("volume clone data new --attach typo", 3, "typo"),
     ("volume clone data new --dry-run --attach typo", 3, "typo"),

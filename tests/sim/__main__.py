@@ -56,6 +56,7 @@ STORMS = {
     "cache-storm": cache_storm.CacheStorm.run_seed,
     "cache-lossy": cache_storm.LossyCacheStorm.run_seed,
     "cache-clones": cache_storm.CacheCloneStorm.run_seed,
+    "cache-shared": cache_storm.SharedCacheStorm.run_seed,
     "cache-served": cache_storm.ServedCacheStorm.run_seed,
 }
 """In "lossy" ones the manager's records are lost, too."""

@@ -1,12 +1,17 @@
 """Storms with write-back volumes, in which hosts lose power while their disks cache writes."""
 
 import asyncio
+import random
 from collections.abc import Awaitable
 
+from tests.sim.cache_invariant import watch_caches
 from tests.sim.clone_storm import CloneStorm
 from tests.sim.lossy_storm import LossyStorm
 from tests.sim.served_storm import ServedStorm
+from tests.sim.shared_storm import SharedStorm
+from tests.sim.sharing import detach
 from tests.sim.storm import Storm
+from vastskyd.model.record import Record
 
 
 class CacheStorm(Storm):
@@ -51,3 +56,18 @@ class CacheCloneStorm(CloneStorm):
 
 class ServedCacheStorm(ServedStorm):
     write_back = True
+
+
+class SharedCacheStorm(SharedStorm, CacheStorm):
+    first_users = 1
+
+    async def _storm(self) -> None:
+        watch_caches(self.cluster)
+        await super()._storm()
+
+    def _request(self, rng: random.Random, name: str) -> Record:
+        """Volumes often return to a single user."""
+        volume = self.cluster.state().volume_named(name)
+        if volume is not None and len(volume.uses) > 1 and rng.random() < 0.5:
+            return detach(rng.choice(volume.uses).node, name)
+        return super()._request(rng, name)

@@ -20,6 +20,7 @@ from vastskyd.model.record import Record
 
 class SharedStorm(Storm):
     storm_s = 120.0
+    first_users = 2
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -31,7 +32,7 @@ class SharedStorm(Storm):
         rng, name = self.world.rng("start"), NAMES[0]
         with contextlib.suppress(NoSpaceError):  # it may have more copies than there are hosts
             await self.cluster.do(self._request(rng, name))
-            for host in self.cluster.heads[:2]:
+            for host in self.cluster.heads[: self.first_users]:
                 await self.cluster.do(attach(host, name, also=True))
         await super()._storm()
 

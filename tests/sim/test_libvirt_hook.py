@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.sim import full_pass, shapes
+from tests.sim.cache_invariant import caching_hosts, watch_caches
 from tests.sim.cluster import SimCluster
 from tests.sim.hypervisors import Guest, disk
 from tests.sim.shares import new_share
@@ -16,6 +17,7 @@ from tests.tiers import long_except
 from vastskyd.drivers import claims
 from vastskyd.drivers.libvirt import migrations
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import CacheMode
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
@@ -169,6 +171,23 @@ def test_reported_failure_ends_the_wait(run: Run) -> None:
             await guest.start("h2")
 
     run(body)
+
+
+def test_guest_with_write_back_migrates(run: Run) -> None:
+    async def body(cluster: SimCluster, guest: Guest) -> None:
+        def is_write_back() -> bool:
+            return set(caching_hosts(cluster, cluster.state_of("v"))) == {"h1", "h2"}
+
+        watch_caches(cluster)
+        await guest.start("h1")
+        assert is_write_back()
+        for host in ("h2", "h1", "h2"):
+            await guest.migrate(host)
+        await settles_on(cluster, "h2")
+        await cluster.until("write-back resumes", 10, is_write_back)
+        await verify(cluster, guest)
+
+    run(body, TWO_HOSTS, cache=CacheMode.WRITE_BACK)
 
 
 def test_cancelled_migration_leaves_the_guest_where_it_is(run: Run) -> None:

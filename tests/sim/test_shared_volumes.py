@@ -137,13 +137,13 @@ def test_open_device_is_not_detached() -> None:
     run(body)
 
 
-def test_shared_volume_is_neither_served_nor_cached() -> None:
+def test_volume_with_two_users_is_neither_served_nor_cached() -> None:
     async def body(rig: Rig) -> None:
         cluster = rig.cluster
         await cluster.ask(requests.SetClusterCache(cache=CacheMode.WRITE_BACK))
         await rig.start("h1", "h2")
         view = await cluster.volume("v")
-        assert "it is shared" in view.cache_note
+        assert "it is used on h2" in view.cache_note
         assert not any(leg.write_back for segment in view.segments for leg in segment.legs)
         served = (
             requests.ServeVolume(volume="v", initiators=(IQN,)),

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, Shape, SimCluster, data_grain
-from tests.sim.fixtures.caches import check_writers_are_killed_first
+from tests.sim.fixtures.caches import check_writers_are_killed_first, lose_all_cached_writes
 from tests.sim.fixtures.pools import has_old_contents, used
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
@@ -30,7 +30,6 @@ from vastskyd.model.units import GIB, MIB
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.disks import FakeMedia
-from vastskyd.simulator.kernel.write_cache import Media, WriteCache
 from vastskyd.storage.service import StorageRole
 
 BACK, THROUGH = CacheMode.WRITE_BACK, CacheMode.WRITE_THROUGH
@@ -41,22 +40,6 @@ PLACE = 3
 # md has cleared its bitmap by then.
 IDLE_S = 30.0
 PAIR: Shape = {MANAGER: (tuple(Role), 1), HEAD: ((Role.HEAD, Role.STORAGE), 1)}
-
-
-class _Unlucky(random.Random):
-    def random(self) -> float:
-        return 0.0
-
-
-class _LosesAll(WriteCache):
-    def power_cut(self, media: Media, rng: random.Random) -> None:
-        super().power_cut(media, _Unlucky())
-
-
-def lose_all_cached_writes(cluster: SimCluster) -> None:
-    for host in cluster.world.hosts.values():
-        for media in host.media:
-            media.cache = _LosesAll()
 
 
 class Rig:

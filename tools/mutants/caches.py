@@ -7,6 +7,7 @@ _STORAGE = "vastskyd/storage/service.py"
 _RULES = "vastskyd/manager/rules/attachment/caches.py"
 _STATE = "vastskyd/manager/state/caches.py"
 _BITMAPS = "vastskyd/kernel/md/lost_writes.py"
+_SHARED = "tests/sim/test_shared_write_back.py::test_"
 _ON_FILES = "tests/kernel/test_lost_writes.py"
 
 
@@ -15,6 +16,34 @@ def _simulated(name: str, off: str, file: str, change: tuple[str, str], test: st
 
 
 MUTANTS = (
+    mutant(
+        "cache-second-use",
+        "a second user reaches a volume whose legs are still write-back",
+        "vastskyd/head/use_servers.py",
+        ("if grant.is_cached:", "if False:"),
+        f"{_SHARED}change_waits_for_a_leg_that_cannot_switch",
+    ),
+    mutant(
+        "cache-hand-over",
+        "a hand-over begins while legs are still write-back",
+        "vastskyd/manager/rules/attachment/hand_over_checks.py",
+        ("if leg.write_back}", "if False}"),
+        f"{_SHARED}change_waits_for_a_leg_that_cannot_switch",
+    ),
+    mutant(
+        "cache-shared-older-head",
+        "a head of 0.4.0 uses write-back for a shared volume",
+        "vastskyd/manager/derived/desired_state.py",
+        ("write_back and not volume.shared", "write_back"),
+        f"{_SHARED}older_head_stays_write_through",
+    ),
+    mutant(
+        "cache-undoes-detach",
+        "lost caches attach a shared volume that is being detached",
+        _RULES,
+        ("if volume.uses and not staying_users(volume):", "if False:"),
+        f"{_SHARED}lost_caches_do_not_undo_a_detach",
+    ),
     _simulated(
         "loss-unnoticed",
         "a leg whose disk has lost its cache is reconnected and read",
@@ -145,7 +174,7 @@ MUTANTS = (
         "served-too-early",
         "a volume is served while a leg is still write-back",
         "vastskyd/head/planning/serving.py",
-        ("    if _has_cached_paths(spec, observed):\n", "    if False:\n"),
+        ("    if has_cached_paths(spec, observed):\n", "    if False:\n"),
         "volume_is_served_only_after_its_legs_are_write_through",
     ),
     _simulated(

@@ -298,7 +298,7 @@ class HeadRole:
             if (spec.id in self._bases or spec.id not in busy)
             and (base := base_for_uses(spec, observed)) is not None
         }
-        self._exports.look(desired, self._bases)
+        self._exports.look(desired, observed, self._bases)
         self._uses.look(desired, observed, self._bases)
 
     async def open_use(self, user: NodeId, request: OpenUse) -> UseOpened:

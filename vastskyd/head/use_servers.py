@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from vastskyd.head.planning.observed import ObservedDevices, ObservedVolume
+from vastskyd.head.planning.serving import has_cached_paths
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.device_names import use_server_name, use_server_volume
 from vastskyd.model.errors import BusyError, VastskyError
@@ -35,6 +36,7 @@ class _Grant(msgspec.Struct, frozen=True):
     user: UserSpec
     base: ObservedVolume
     encryption: Encryption
+    is_cached: bool
 
     def covers(self, number: int, epoch: int) -> bool:
         return (self.user.number, self.base.epoch) == (number, epoch)
@@ -69,12 +71,19 @@ class UseExports:
             self._running |= set(await self._servers.names())
             self._is_listed = True
 
-    def look(self, desired: HeadDesiredState, bases: Mapping[VolumeId, ObservedVolume]) -> None:
+    def look(
+        self,
+        desired: HeadDesiredState,
+        observed: ObservedDevices,
+        bases: Mapping[VolumeId, ObservedVolume],
+    ) -> None:
         """Stops the servers that are no longer allowed. Must precede the volumes' actions, so that
         none starts after those of a fenced volume were killed."""
         before = self._grants
         self._grants = {
-            use_server_name(spec.id, user.node): _Grant(user, bases[spec.id], spec.encryption)
+            use_server_name(spec.id, user.node): _Grant(
+                user, bases[spec.id], spec.encryption, has_cached_paths(spec, observed)
+            )
             for spec in desired.volumes
             if spec.id in bases
             for user in spec.users
@@ -104,6 +113,8 @@ class UseExports:
         grant = self._grants.get(name)
         if grant is None or not grant.covers(request.number, request.epoch):
             raise BusyError(f"its head does not export it to {user} now")
+        if grant.is_cached:  # the user would outlive this head, and not notice lost writes
+            raise BusyError("some of its legs still use write-back")
         if grant.base.size_bytes < request.least_bytes:
             raise BusyError("it has not grown on its head yet")
         if name in self._starts or name in self._stops:

@@ -17,7 +17,7 @@ from tests.cluster.apart.write_back_fixtures import (
     verify,
 )
 from tools.cluster.cluster import Cluster, eventually, make_cluster
-from tools.cluster.hosts import DISKS
+from tools.cluster.hosts import DISKS, MANAGER
 from tools.lab.guest import Result
 from tools.lab.lab import Lab
 
@@ -109,3 +109,21 @@ def test_writer_is_killed_if_all_legs_lost_their_caches(
     cluster.attached("cached", 180)
     assert "unflushed writes" in cluster.ctl("events").stdout
     verify(cluster, FLUSHED_BLOCKS)
+
+
+def test_second_user_of_a_shared_volume_ends_write_back(cluster: Cluster) -> None:
+    """The writer survives the loss of all caches, so its unflushed blocks must survive too."""
+    writer = start_writer(cluster, "--shared")
+    cluster.ctl(f"volume attach cached {MANAGER} --also", 90)
+    until_written(cluster, 5)
+    for store in STORES:
+        cluster[store].kill()
+    for store in STORES:
+        cluster.power_on(store)
+    until_written(cluster, 2)
+    blocks = stop(cluster, writer)
+    cluster.healthy("cached", limit_s=180)
+    cluster.ctl(f"volume detach cached --from {HEAD}", 90)
+    until_write_back(cluster)
+    verify(cluster, blocks, MANAGER)
+    cluster.mend()

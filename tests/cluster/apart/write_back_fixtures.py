@@ -34,9 +34,9 @@ for number in range(int(sys.argv[1])):
 """
 
 
-def start_writer(cluster: Cluster) -> Future[Result]:
+def start_writer(cluster: Cluster, options: str = "") -> Future[Result]:
     """Runs WRITER on a new volume, until the disks hold unflushed writes."""
-    cluster.ctl("volume create cached 64M --cache write-back", 90)
+    cluster.ctl(f"volume create cached 64M --cache write-back {options}", 90)
     cluster.ctl(f"volume attach cached {HEAD}", 90)
     until_write_back(cluster)
     cluster[HEAD].run("rm -f /run/stop; : > /run/written")

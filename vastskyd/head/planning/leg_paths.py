@@ -34,7 +34,7 @@ def choose_path(spec: VolumeSpec, leg: LegSpec, observed: ObservedDevices) -> Le
     if local and not leg.endpoints and (not leg.looped_back or local[0] in used):
         return local[0]
     last = max((path.name.turn for path in used), default=0)
-    allowed = [path for path in live if leg.write_back or not path.name.is_cached]
+    allowed = [path for path in live if leg.wants_write_back or not path.name.is_cached]
     fresh = [path for path in allowed if path.name.network >= 0 and path.name.turn > last]
     if fresh:
         return max(fresh, key=lambda path: path.name.turn)
@@ -66,7 +66,7 @@ def connect(
         encryption=spec.encryption,
         server=leg.node,
         port=leg.port,
-        write_back=leg.write_back,
+        write_back=leg.wants_write_back,
         cached=tuple(path.name for path in ours if path.name.is_cached),
         switches=any(path.alive for path in ours),
     )
@@ -75,7 +75,7 @@ def connect(
 def has_other_mode(leg: LegSpec, path: LegPath) -> bool:
     """Returns whether the leg needs a new connection to get its cache mode. A storage host that has
     declined write-back is not asked again."""
-    return not path.name.cache if leg.write_back else path.name.is_cached
+    return not path.name.cache if leg.wants_write_back else path.name.is_cached
 
 
 def legs_changed(actions: Iterable[Action]) -> frozenset[LegName]:

@@ -50,7 +50,7 @@ def service_goal(
         return ServiceGoal(reason="it is no longer served")
     if device is None or device.broken_off or not device.usable:
         return None
-    if _has_cached_paths(spec, observed):
+    if has_cached_paths(spec, observed):
         return None  # clients outlive a head, and would not notice that unflushed writes were lost
     settings = serving.digest()
     if serving.mount is None:
@@ -77,7 +77,7 @@ def service_goal(
     return ServiceGoal(served, settings=settings, objects=digest, refusal=refusal)
 
 
-def _has_cached_paths(spec: VolumeSpec, observed: ObservedDevices) -> bool:
+def has_cached_paths(spec: VolumeSpec, observed: ObservedDevices) -> bool:
     legs = (leg for segment in spec.segments for leg in segment.all_legs())
     return any(path.name.is_cached for leg in legs for path in observed.paths_to(leg.extent))
 

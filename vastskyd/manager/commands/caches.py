@@ -31,7 +31,7 @@ def check_cache(context: PlanningContext, volume: Volume) -> None:
         raise ConflictError(
             f"volume {volume.name} cannot use write-back: {why}",
             hint="write-back needs layout raid1, two or more copies and transport nbd, and a volume"
-            " that is neither served nor shared",
+            " that is not served",
         )
     heads = () if volume.attachment is None else (volume.attachment.head,)
     check_cluster(context, Capability.WRITE_BACK, also=(*heads, *volume.standby))

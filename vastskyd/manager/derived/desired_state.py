@@ -466,6 +466,7 @@ def _leg_spec(
     is_starting = leg.state is _IN_SYNC and not (
         ready and segment.initialised and node_status.fresh
     )
+    write_back = volume.cached and is_write_back(volume, segment, leg)
     return LegSpec(
         extent=leg.extent,
         node=node.id,
@@ -488,7 +489,8 @@ def _leg_spec(
         # After its restart, the manager may not have heard of the head's own disks yet.
         expected=is_starting and (own or (node_status.online and node_status.seen)),
         suspect=_is_suspect(context, volume, attachment, segment, node.id),
-        write_back=volume.cached and is_write_back(volume, segment, leg),
+        write_back=write_back and not volume.shared,
+        shared_write_back=write_back and volume.shared,
     )
 
 

@@ -9,7 +9,7 @@ from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.uses import user_views
 from vastskyd.manager.rules.legs.copy_changes import change_note
-from vastskyd.manager.state.caches import leg_obstacle, may_cache, volume_obstacle
+from vastskyd.manager.state.caches import leg_obstacle, use_obstacle, volume_obstacle
 from vastskyd.manager.state.clones import is_on_source, is_pending, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
@@ -45,6 +45,7 @@ from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.segment_layout import leg_data_length
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, ServiceReport
 
 
@@ -331,8 +332,9 @@ def cache_note(
     context: PlanningContext, volume: Volume, statuses: dict[ExtentId, LegStatus]
 ) -> str:
     """Explains where the volume's legs do not use its cache mode."""
-    if not may_cache(volume):
-        why = volume_obstacle(volume) if volume.cache is CacheMode.WRITE_BACK else ""
+    is_wanted = volume.cache is CacheMode.WRITE_BACK
+    why = volume_obstacle(volume) or use_obstacle(volume) if is_wanted else ""
+    if why or not is_wanted:
         is_pending = any(status.write_back for status in statuses.values())
         notes = (
             why and f"not used, because {why}",
@@ -342,6 +344,9 @@ def cache_note(
     on = volume.attachment
     if on is None or on.mending:
         return ""
+    head = context.node_status[on.head]
+    if volume.shared and head.report and not head.has(Capability.SHARED_WRITE_BACK):
+        return f"not used, because it is shared, and {on.head} runs an older vastskyd"
     kinds = (
         leg_obstacle(segment, leg) or _connection_obstacle(context.node_of(leg.extent), on.head)
         for segment in volume.segments

@@ -22,11 +22,21 @@ def volume_obstacle(volume: Volume) -> str:
         return "it has only one copy"
     if volume.transport is not Transport.NBD:
         return f"its transport is {volume.transport}, not nbd"
-    if volume.shared:
-        return "it is shared, and its other users would not notice lost writes after a failover"
     if volume.serving is not None:
         return "it is served, and its clients would not notice lost writes after a failover"
     return ""
+
+
+def use_obstacle(volume: Volume) -> str:
+    """Returns why a shared volume cannot use write-back now; empty if it can. Programs that outlive
+    the attachment would not notice that their unflushed writes were lost."""
+    on = volume.attachment
+    if not volume.shared or on is None:
+        return ""
+    if volume.move_to or volume.moved_from or on.then:
+        return "its head is changing"
+    others = ", ".join(sorted({use.node for use in volume.uses} - {on.head}))
+    return others and f"it is used on {others}, and its head is {on.head}"
 
 
 def may_cache(volume: Volume) -> bool:
@@ -54,4 +64,4 @@ def is_write_back(volume: Volume, segment: Segment, leg: Leg) -> bool:
     on = volume.attachment
     if not (is_cached(volume, segment) and may_cache(volume)) or on is None or on.mending:
         return False
-    return not leg_obstacle(segment, leg)
+    return not (leg_obstacle(segment, leg) or use_obstacle(volume))

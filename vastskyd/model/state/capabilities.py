@@ -230,6 +230,7 @@ class Capability(Enum):
         roles=(Role.MANAGER,),
         cluster=lambda cluster: cluster.sealing_key,
     )
+    SHARED_WRITE_BACK = Row("write-back for a shared volume", "0.5.0", roles=(Role.HEAD,))
     BACKUP_COMPARISON = Row("comparing a backup", "0.5.0", roles=(Role.HEAD,))
     STORE_OPTIONS = Row("an append-only key, or reclaiming a store's space", "0.5.0", Scope.ALL)
     BUCKET_HOST_NAMES = Row("a certificate for virtual-hosted buckets", "0.5.0", Scope.ALL)

@@ -233,6 +233,7 @@ class LegSpec(SparseRecord):
         "suspect": 2,
         "write_back": 2,
         "suspended": 3,
+        "shared_write_back": 3,
     }
 
     extent: ExtentId
@@ -268,6 +269,13 @@ class LegSpec(SparseRecord):
     """Connect in write-back mode."""
     suspended: bool = False
     """The leg must not be rebuilt, even if it is on a disk of the head."""
+    shared_write_back: bool = False
+    """Replaces `write_back` for a shared volume. Release 0.4.0 has to ignore it, because it would
+    export the volume before the leg is write-through again."""
+
+    @property
+    def wants_write_back(self) -> bool:
+        return self.write_back or self.shared_write_back
 
 
 class LayoutChangeSpec(SparseRecord):

@@ -211,15 +211,14 @@ def _enables_write_back(
     """Returns whether write-back follows a change that it depends on, which a dry run would not
     see. Raises ConflictError if the changed volume cannot use it."""
     is_wanted = getattr(changes.get("cache"), "cache", None) is CacheMode.WRITE_BACK
-    if not is_wanted or changes.keys().isdisjoint(("shared", "transport")):
+    if not is_wanted or "transport" not in changes:
         return False
     now = ask_volume(client, name)
-    shared = getattr(changes.get("shared"), "shared", now.shared)
     transport = getattr(changes.get("transport"), "transport", now.transport)
-    if now.cache is not CacheMode.WRITE_BACK and (shared or transport is not Transport.NBD):
+    if now.cache is not CacheMode.WRITE_BACK and transport is not Transport.NBD:
         raise ConflictError(
             f"volume {now.name} cannot use write-back with these settings",
-            hint="write-back needs --transport nbd and --no-shared",
+            hint="write-back needs --transport nbd",
         )
     is_suitable = now.layout is Layout.RAID1 and now.copies > 1 and now.service is None
-    return is_suitable and (shared, transport) != (now.shared, now.transport)
+    return is_suitable and transport is not now.transport

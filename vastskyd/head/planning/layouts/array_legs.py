@@ -59,7 +59,7 @@ def observe_segment(
 
 
 def _is_write_back(leg: LegSpec, found: ObservedLeg, observed: ObservedDevices) -> bool:
-    if not leg.write_back or observed.is_local(found):
+    if not leg.wants_write_back or observed.is_local(found):
         return observed.is_cached(found)
     return all(path.name.cache != NO_CACHE for path in observed.paths_of(found))
 

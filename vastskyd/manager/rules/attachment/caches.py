@@ -8,6 +8,7 @@ from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import leg_statuses, volume_status
 from vastskyd.manager.state.node_status import is_in_full_use
+from vastskyd.manager.state.uses import staying_users
 from vastskyd.model.cluster.records import AttachmentState, Segment, Severity, Volume
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.quorum import recovery_quorum
@@ -45,6 +46,8 @@ def restart_after_cache_loss(context: PlanningContext) -> None:
         on = volume.attachment
         if not volume.cached or on is None or on.mending or on.state not in _KEPT:
             continue
+        if volume.uses and not staying_users(volume):
+            continue  # a new attachment would undo the detach
         status = context.node_status[on.head]
         statuses = leg_statuses(context, volume) if status.online and status.fresh else {}
         lost = next((s for s in volume.segments if _has_lost_writes(context, s, statuses)), None)
@@ -55,6 +58,8 @@ def restart_after_cache_loss(context: PlanningContext) -> None:
             )
             context.event(Severity.ERROR, "cache-lost", volume.id, message)
             attach_on(context, volume, on.head)
+            restarted = context.records.volumes[volume.id]
+            context.records.put(msgspec.structs.replace(restarted, move_to=volume.move_to))
 
 
 def _has_lost_writes(

@@ -29,6 +29,10 @@ def hand_over_obstacle(context: PlanningContext, volume: Volume, target: NodeId)
     legs = leg_statuses(context, volume).values()
     if any(leg.away or leg.condition is LegCondition.HELD for leg in legs):
         return "its writes wait for a leg"
+    if caching := {context.node_of(leg.extent) or "" for leg in legs if leg.write_back}:
+        return f"its legs on {', '.join(sorted(caching))} still use write-back"
+    if volume.cached and (on := volume.attachment) and not context.node_status[on.head].current:
+        return f"{on.head} has not confirmed that write-back has ended"
     if (pool := pool_report(context, volume)) is not None and pool.condition is PoolCondition.FULL:
         return "its writes wait for space in its pool"
     for segment in required_segments(volume):
