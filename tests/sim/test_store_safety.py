@@ -159,7 +159,8 @@ def test_a_backup_of_a_stopped_store_blocks_its_deletion_and_needs_no_secrets(
         await add_target(cluster)
         await cluster.detach("media-set-1")
         job = await cluster.start_job(requests.CreateBackup(volume="media-set-1"))
-        for request in (requests.DeleteStore(store="media"), removal(1, force=True)):
+        deletion = requests.DeleteVolume(volume="media-set-1")
+        for request in (requests.DeleteStore(store="media"), removal(1, force=True), deletion):
             with pytest.raises(BusyError, match="is being backed up"):
                 await cluster.ask(request)
         assert (await cluster.job(job)).state is JobState.DONE

@@ -1,6 +1,7 @@
 """Refuses the volume requests that would damage an object store."""
 
 from vastskyd.manager.features.objects.state import Store, store_of
+from vastskyd.manager.rules.deletion import check_deletion
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState
@@ -28,6 +29,8 @@ def check_stores(context: PlanningContext, request: requests.ChangeRequest) -> N
     store = None if volume is None else store_of(records, volume)
     if volume is None or store is None:
         return
+    if isinstance(request, requests.DeleteVolume):
+        check_deletion(context, volume)
     if not isinstance(request, requests.RollBackVolume):
         check_adopted(store)
         raise belongs_to(store, volume)
