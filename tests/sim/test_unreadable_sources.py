@@ -3,11 +3,14 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster, data_grain
 from tests.sim.parity import fill, hosts_of, parity_cluster
 from tests.sim.refusing import refuse_writes
 from tests.sim.shapes import simulate
+from tests.sim.sharing import SLOW_COPIES
+from vastskyd.head.observer import observe
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import FailureDomain, Layout, Role
 from vastskyd.model.units import MIB
@@ -91,8 +94,32 @@ def test_a_rebuild_onto_another_disk_of_the_head_stays_suspended() -> None:
         await cluster.until("it is reported", 700, lambda: shows(cluster, "only copy, on n1"))
         await asyncio.sleep(60)
         assert (await cluster.events()).count("source-unreadable") == 1
+        job = await cluster.start_job(requests.RetireDisk(disk=source.disk))
+        jobs = (await cluster.ask(requests.ListJobs())).jobs
+        assert "rebuild is suspended" in next(each.message for each in jobs if each.id == job.id)
         assert await cluster.checker.write("n1", "v", BAD)
         await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID1))
         await cluster.until("it is rebuilt", 60, cluster.redundant)
 
-    simulate(body, lambda: SimCluster(0, {"n1": (tuple(Role), 3)}, copies_apart=FailureDomain.DISK))
+    simulate(body, lambda: SimCluster(0, {"n1": (tuple(Role), 4)}, copies_apart=FailureDomain.DISK))
+
+
+def test_rebuilds_onto_the_heads_own_disk_keep_to_the_copy_budget() -> None:
+    async def body(cluster: SimCluster) -> None:
+        for name in "uvw":
+            await cluster.create(name, 8 * MIB)
+            await cluster.attach(name, "n1")
+        counts = set()
+
+        async def are_rebuilt() -> bool:
+            arrays = (await observe(cluster.world.ports("n1").kernel)).arrays.values()
+            counts.add(sum(array.sync_action == "recover" for array in arrays))
+            return all(len(cluster.state_of(name).segments[0].in_sync()) == 3 for name in "uvw")
+
+        for name in "uvw":
+            await cluster.start_job(requests.SetCopies(volume=name, copies=3))
+        await cluster.until("all are rebuilt", 90, are_rebuilt)
+        assert max(counts) == 1
+
+    shape, policy = {"n1": (tuple(Role), 3)}, replace(SLOW_COPIES, rebuilds_per_disk=1)
+    simulate(body, lambda: SimCluster(0, shape, policy=policy, copies_apart=FailureDomain.DISK))

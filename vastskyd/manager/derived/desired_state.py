@@ -480,7 +480,6 @@ def _leg_spec(
         ),
         failed=disk.state is _DISK_FAILED,
         leaving=leg.extent == leaving,
-        suspended=segment.unreadable,
         port=node.port,
         in_maintenance=node.maintenance is not None,
         # Direct writes could overtake those in an export that is being removed.

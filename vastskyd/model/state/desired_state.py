@@ -232,7 +232,6 @@ class LegSpec(SparseRecord):
         "expected": 2,
         "suspect": 2,
         "write_back": 2,
-        "suspended": 3,
         "shared_write_back": 3,
     }
 
@@ -267,8 +266,6 @@ class LegSpec(SparseRecord):
     """A head that stopped uncleanly may have dropped the leg unnoticed (quorum.has_all_writes)."""
     write_back: bool = False
     """Connect in write-back mode."""
-    suspended: bool = False
-    """The leg must not be rebuilt, even if it is on a disk of the head."""
     shared_write_back: bool = False
     """Replaces `write_back` for a shared volume. Release 0.4.0 has to ignore it, because it would
     export the volume before the leg is write-through again."""

@@ -203,7 +203,7 @@ def legs_to_rebuild(draft: Draft, segment: ObservedSegment, array: MdArray) -> l
         for leg in segment.spec.legs
         if leg.state in (LegState.BEHIND, LegState.REBUILDING)
         and not leg.condemned
-        and not leg.suspended
+        and (leg.local or leg.endpoints)  # the manager has admitted its rebuild
         and not segment.statuses[leg.extent].source_unreadable
         and not array.read_only
         and (seen := observed.leg(leg.extent, spec.epoch)) is not None

@@ -6,6 +6,7 @@ there.
 
 import msgspec
 
+from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_discovery import remember_retired
 from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
@@ -188,6 +189,9 @@ def retirement_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
 
 def _retirement_outlook(context: PlanningContext, disk: Disk) -> str:
     legs = legs_on(context, disk)
+    for volume, segment, _ in legs:
+        if segment.unreadable:
+            return f"waiting for volume {volume.name}, {suspension_note(context, volume, segment)}"
     if context.node_status[disk.node].online:
         return outlook(context, disk) if legs else "its former contents are being wiped"
     if not legs:
