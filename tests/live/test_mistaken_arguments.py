@@ -13,6 +13,7 @@ from vastskyd.cli.main import main
 from vastskyd.manager.service import Manager
 from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.model.errors import FailedError
+from vastskyd.simulator.kernel.parity_md import FakeParityMd
 from vastskyd.simulator.live.session import Session, open_session
 
 SET_UP = (
@@ -50,6 +51,7 @@ MISTAKES = [
     ("volume set data --label a --snapshot-every 1s", 2, "too short"),
     ("volume set data --label a --class a/b", 2, "a/b"),
     ("volume set data --label a --copies 4", 7, "host"),
+    ("volume set idle --standby host3 --layout raid5", 4, "host3 does not support raid5"),
     ("volume set data --label a --shared", 4, "attached"),
     ("volume set idle --transport iscsi --cache write-back", 4, "write-back"),
     ("volume set vm --no-shared --cache write-back", 4, "write-back"),
@@ -66,7 +68,8 @@ def ctl(session: Session, line: str) -> Result:
 
 
 @pytest.fixture
-def session() -> Iterator[Session]:
+def session(monkeypatch: pytest.MonkeyPatch) -> Iterator[Session]:
+    monkeypatch.setattr(FakeParityMd, "supports_parity", lambda _: False)
     require_program("dbus-daemon", "dbus-daemon")
     with open_session(speed=20.0) as running:
         yield running

@@ -14,6 +14,7 @@ from vastskyd.manager.commands.settings import (
     set_labels,
     set_standby,
     set_volume_cache,
+    set_volume_transport,
 )
 from vastskyd.manager.commands.volumes import attach_volume, failover_volume
 from vastskyd.manager.rules.reconcile import reconcile
@@ -21,7 +22,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState
-from vastskyd.model.cluster.records import CacheMode, Layout
+from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.cluster.serving import Mount, Serving
 from vastskyd.model.errors import ConflictError, UnreachableError
 from vastskyd.model.ids import NodeId
@@ -81,6 +82,26 @@ def test_a_head_that_cannot_attach_a_volume_is_refused_as_its_standby(feature: s
     other_runs(context, "0.3.0")
     with pytest.raises(ConflictError, match=f"^{feature} is not supported on h2"):
         set_standby(context, requests.SetStandby(volume="v", heads=(OTHER,)))
+
+
+def test_a_standby_needs_the_volumes_initiator() -> None:
+    context = with_volume(transport=Transport.ISCSI)
+    other_runs(context, "0.5.0")
+    with pytest.raises(ConflictError, match="h2 cannot connect over iSCSI"):
+        set_standby(context, requests.SetStandby(volume="v", heads=(OTHER,)))
+    serving = Serving(initiators=(), user="", secret="", mount=Mount())
+    with pytest.raises(ConflictError, match="h2 cannot connect over iSCSI"):
+        check_service_heads(context, replace(volume_of(context), standby=(OTHER,), serving=serving))
+
+
+def test_a_new_transport_needs_the_initiator_on_each_standby() -> None:
+    context = with_volume(transport=Transport.ISCSI, standby=(OTHER,))
+    report = replace(report_of("0.5.0"), transports=(Transport.ISCSI,))
+    context.node_status[OTHER] = context.node_status[OTHER].with_report(report)
+    with pytest.raises(ConflictError, match="h2 cannot connect over NBD"):
+        set_volume_transport(
+            context, requests.SetVolumeTransport(volume="v", transport=Transport.NBD)
+        )
 
 
 def test_an_older_standby_blocks_only_settings_that_it_lacks() -> None:

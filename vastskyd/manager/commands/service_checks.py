@@ -3,6 +3,7 @@
 import ipaddress
 
 from vastskyd.manager.commands.keys import check_key
+from vastskyd.manager.commands.transports import check_initiators
 from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts
@@ -40,6 +41,7 @@ def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -
         return
     check_hosts(context, Capability.MOUNTS, [head])
     check_key(context, volume, head)
+    check_initiators(context, volume, head)
     status = context.node_status[head]
     if packages := status.missing_packages(volume.serving):
         raise ConflictError(

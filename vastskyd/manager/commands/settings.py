@@ -12,7 +12,7 @@ from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.placement import check_local_copy, check_volume_class
 from vastskyd.manager.commands.service_checks import check_service_head
-from vastskyd.manager.commands.transports import check_volume_transport
+from vastskyd.manager.commands.transports import check_initiators, check_volume_transport
 from vastskyd.manager.commands.uses import check_shared
 from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.context import PlanningContext
@@ -143,6 +143,7 @@ def _check_standby(context: PlanningContext, volume: Volume) -> None:
     cached = volume.cached or may_cache(volume)  # a rule has yet to set this for a new volume
     check_heads(context, msgspec.structs.replace(volume, cached=cached), heads)
     check_key(context, volume, *heads)
+    check_initiators(context, volume, *heads)
     for head in heads:
         if context.node_status[head].online:
             check_service_head(context, head, volume)

@@ -6,8 +6,9 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetClusterTransport
-from vastskyd.model.cluster.records import Encryption, Node, Severity, Transport, Volume
+from vastskyd.model.cluster.records import Encryption, Severity, Transport, Volume
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import FOR_TRANSPORT
 
 # How to add each transport to a head that lacks it.
@@ -49,8 +50,8 @@ def check_transport(context: PlanningContext, transport: Transport) -> None:
 def check_volume_transport(context: PlanningContext, volume: Volume) -> None:
     check_transport(context, volume.transport)
     _check_sectors(context, volume)
-    if volume.attachment is not None:
-        check_head(context, context.records.nodes[volume.attachment.head], volume)
+    heads = () if volume.attachment is None else (volume.attachment.head,)
+    check_initiators(context, volume, *heads, *volume.standby)
 
 
 def _check_sectors(context: PlanningContext, volume: Volume) -> None:
@@ -70,13 +71,12 @@ def _check_sectors(context: PlanningContext, volume: Volume) -> None:
         )
 
 
-def check_head(context: PlanningContext, head: Node, volume: Volume) -> None:
-    """Raises ConflictError if the head cannot use the volume's transport."""
-    report = context.node_status[head.id].report
-    if report is None or volume.transport in report.transports:
-        return
-    raise ConflictError(
-        f"{head.id} cannot connect over {volume.transport.label}, the transport of volume "
-        f"{volume.name}",
-        hint=f"on {head.id}: {_MISSING[volume.transport]}",
-    )
+def check_initiators(context: PlanningContext, volume: Volume, *heads: NodeId) -> None:
+    """Raises ConflictError if one of the heads cannot use the volume's transport."""
+    for head in heads:
+        if volume.transport in context.node_status[head].unsupported():
+            raise ConflictError(
+                f"{head} cannot connect over {volume.transport.label}, the transport of volume "
+                f"{volume.name}",
+                hint=f"on {head}: {_MISSING[volume.transport]}",
+            )

@@ -9,7 +9,7 @@ from vastskyd.manager.commands.keys import check_key, key_for_new_volume
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.settings import check_volume
-from vastskyd.manager.commands.transports import check_head
+from vastskyd.manager.commands.transports import check_initiators
 from vastskyd.manager.commands.uses import add_user, move_head, not_shared, remove_users
 from vastskyd.manager.rules.attachment.attach import attach_on, detach, is_interrupted, next_standby
 from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
@@ -216,7 +216,7 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
         raise UnreachableError(f"node {head.id} is unreachable", hint=unreachable_hint(head.id))
     check_heads(context, volume, [head.id])
     check_key(context, volume, head.id)
-    check_head(context, head, volume)
+    check_initiators(context, volume, head.id)
     check_service_head(context, head.id, volume)
 
 

@@ -232,6 +232,7 @@ def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
         allowed_units=node_status.report.head.allowed_units if node_status.report else (),
         key_ids=node_status.key_ids,
         kernel_fault="" if node_status.has(Capability.ALIGNMENT) else alignment.NOTE,
+        unsupported=node_status.unsupported(),
     )
 
 

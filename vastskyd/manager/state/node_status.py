@@ -111,6 +111,13 @@ class NodeStatus(msgspec.Struct, frozen=True):
                 return capability
         return None
 
+    def unsupported(self) -> tuple[str, ...]:
+        """Returns the transports and settings that the node is known to lack as a head."""
+        if self.report is None:
+            return ()
+        transports = (each.value for each in Transport if each not in self.report.transports)
+        return (*transports, *(value for each in self.lacks for value in each.row.values))
+
     def can_use(self, volume: Volume) -> bool:
         """Returns whether a head with this status can repair or back up the volume."""
         by = (Transport.NBD,) if self.report is None else self.report.transports

@@ -58,6 +58,8 @@ class Row(msgspec.Struct, frozen=True):
     """The jobs that a manager cannot load without it."""
     shown_by: Callable[[NodeReportedState], bool] = _never
     """Detects it in a report that does not name it: for kernels, and releases before 0.5.0."""
+    values: tuple[str, ...] = ()
+    """The settings that a head cannot use without it, for `NodeView.unsupported`."""
     cause: str = "an older vastskyd runs"
     hint: str = "upgrade vastskyd there first: `vastskyctl status` lists the releases"
 
@@ -239,6 +241,7 @@ class Capability(Enum):
         roles=(Role.HEAD,),
         volumes=uses_parity,
         shown_by=lambda report: not report.head.lacks_parity,
+        values=("raid5", "raid6"),
         cause="the kernel has no raid456 module",
         hint="on {nodes}: `modprobe raid456` says why, unless the kernel's page size is not 4 KiB;"
         " or use another head",
@@ -249,6 +252,7 @@ class Capability(Enum):
         volumes=needs_alignment_check,
         for_repair=False,
         shown_by=lambda report: ALIGNMENT_CHECK not in report.head.kernel_lacks,
+        values=("shared", "linear", "mirror"),
         cause=f"the kernel {ALIGNMENT_FAULT}",
         hint=f"use another head; or, on {{nodes}}, {ALIGNMENT_HINT}",
     )

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
+from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, name_argument
 from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_count, legs_option
 from vastskyd.cli.completion import class_names, head_names
 from vastskyd.cli.connect import connect
@@ -151,6 +151,8 @@ def set_(
             " --shared, --snapshot-every TIME, and either --standby HEAD or --no-standby"
         )
     with connect() as client:
+        for head in standby if layout or transport or shared else ():
+            check_head(client, head, settings=(layout, transport, shared and "shared"))
         if reshaped:
             changes["copies"] = _reshape(client, name, copies, layout, legs)
         if scheduled:

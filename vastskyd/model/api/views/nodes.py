@@ -27,6 +27,7 @@ class NodeView(Record):
         "allowed_units": 2,
         "key_ids": 2,
         "kernel_fault": 3,
+        "unsupported": 3,
     }
 
     id: NodeId
@@ -71,6 +72,8 @@ class NodeView(Record):
     """The ids of the keys for encrypted volumes that the node has, as it last reported them."""
     kernel_fault: str = ""
     """What the head cannot run safely because of its kernel; empty if no fault was found."""
+    unsupported: tuple[str, ...] = ()
+    """What its kernel or packages rule out for a head: transports, layouts, or `shared`."""
 
 
 class SmartView(Record):
