@@ -46,6 +46,7 @@ async def test_forgotten_freeze_expires(place: Path, monkeypatch: pytest.MonkeyP
     owner = await freeze.freeze(str(place), "252:3")
     await owner.wait()
     assert calls(place) == ["--freeze", "--unfreeze"]
+    await freeze.thaw(owner)
 
 
 async def test_abandoned_freeze_is_thawed_when_it_completes(place: Path) -> None:

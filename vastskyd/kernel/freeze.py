@@ -59,7 +59,7 @@ async def thaw(owner: Process) -> None:
     owner.stdin.close()
     with contextlib.suppress(TimeoutError):  # it thaws as soon as it can
         async with asyncio.timeout(_THAW_TIMEOUT_S):
-            await owner.wait()
+            await owner.communicate()
 
 
 def write_back(device: str) -> None:

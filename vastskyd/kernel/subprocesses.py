@@ -112,4 +112,5 @@ async def _kill(process: asyncio.subprocess.Process) -> None:
         os.killpg(process.pid, signal.SIGKILL)
     with contextlib.suppress(TimeoutError):  # see REAP_TIMEOUT_S
         async with asyncio.timeout(REAP_TIMEOUT_S):
-            await process.wait()
+            # `wait` alone can return while the pipes are still open (CPython gh-119710).
+            await asyncio.gather(_read(process.stdout), _read(process.stderr), process.wait())
