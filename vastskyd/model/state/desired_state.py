@@ -229,10 +229,11 @@ class LegSpec(SparseRecord):
         "port": 1,
         "in_maintenance": 1,
         "looped_back": 2,
+        "preferred": 3,
         "expected": 2,
         "suspect": 2,
         "write_back": 2,
-        "suspended": 3,
+        "shared_write_back": 3,
     }
 
     extent: ExtentId
@@ -255,6 +256,8 @@ class LegSpec(SparseRecord):
     """The port of the storage host's vastskyd; 0 if not known."""
     in_maintenance: bool = False
     """The storage host is in maintenance: do not wait for it once it is shut down."""
+    preferred: bool = False
+    """It is on an SSD of the head, and serves all reads even if it is looped back."""
     looped_back: bool = False
     """The leg is on a disk of the head, but reached through its export server."""
     expected: bool = False
@@ -264,8 +267,13 @@ class LegSpec(SparseRecord):
     """A head that stopped uncleanly may have dropped the leg unnoticed (quorum.has_all_writes)."""
     write_back: bool = False
     """Connect in write-back mode."""
-    suspended: bool = False
-    """The leg must not be rebuilt, even if it is on a disk of the head."""
+    shared_write_back: bool = False
+    """Replaces `write_back` for a shared volume. Release 0.4.0 has to ignore it, because it would
+    export the volume before the leg is write-through again."""
+
+    @property
+    def wants_write_back(self) -> bool:
+        return self.write_back or self.shared_write_back
 
 
 class LayoutChangeSpec(SparseRecord):

@@ -59,7 +59,7 @@ def observe_segment(
 
 
 def _is_write_back(leg: LegSpec, found: ObservedLeg, observed: ObservedDevices) -> bool:
-    if not leg.write_back or observed.is_local(found):
+    if not leg.wants_write_back or observed.is_local(found):
         return observed.is_cached(found)
     return all(path.name.cache != NO_CACHE for path in observed.paths_of(found))
 
@@ -203,7 +203,7 @@ def legs_to_rebuild(draft: Draft, segment: ObservedSegment, array: MdArray) -> l
         for leg in segment.spec.legs
         if leg.state in (LegState.BEHIND, LegState.REBUILDING)
         and not leg.condemned
-        and not leg.suspended
+        and (leg.local or leg.endpoints)  # the manager has admitted its rebuild
         and not segment.statuses[leg.extent].source_unreadable
         and not array.read_only
         and (seen := observed.leg(leg.extent, spec.epoch)) is not None

@@ -27,6 +27,7 @@ class NodeView(Record):
         "allowed_units": 2,
         "key_ids": 2,
         "kernel_fault": 3,
+        "unsupported": 3,
     }
 
     id: NodeId
@@ -71,6 +72,8 @@ class NodeView(Record):
     """The ids of the keys for encrypted volumes that the node has, as it last reported them."""
     kernel_fault: str = ""
     """What the head cannot run safely because of its kernel; empty if no fault was found."""
+    unsupported: tuple[str, ...] = ()
+    """What its kernel or packages rule out for a head: transports, layouts, or `shared`."""
 
 
 class SmartView(Record):
@@ -111,6 +114,8 @@ class DiskView(Record):
         "zeroed_bytes": 2,
         "zeroing": 2,
         "disk_class": 2,
+        "flush_us": 3,
+        "slow_flush": 3,
     }
 
     id: DiskId
@@ -152,6 +157,10 @@ class DiskView(Record):
     unreachable."""
     disk_class: str = ""
     """The disk's class, such as `ssd` or `hdd`; empty if it has none."""
+    flush_us: int = 0
+    """The time for a 4 KiB write and a flush, in microseconds, measured once; 0 if unknown."""
+    slow_flush: bool = False
+    """Whether flushing the disk's write cache limits the speed of write-through volumes."""
 
 
 class NodeList(Record):
