@@ -137,6 +137,7 @@ const JOBS = {
     grow: _("Growing volume $0"),
     snapshot: _("Snapshot of volume $0"),
     clone: _("Copying data to clone $0"),
+    compact: _("Compacting volume $0"),
     maintain: _("Preparing host $0 for maintenance"),
     manage: _("Changing the managers to $0"),
 };

@@ -326,6 +326,20 @@ export function scrub(volume) {
     });
 }
 
+export function compact(volume) {
+    openDialog({
+        title: format(_("Compact $0"), volume.name),
+        button: _("Compact"),
+        intro: () => [
+            h("p", null, _("The data is copied in the background, and unused space then returns to the cluster. The volume can be attached during the copy.")),
+            h("p", null, _("It keeps its name and settings, but gets a new ID, iSCSI target name and backup repository.")),
+        ],
+        request: () => volumeRequest(volume, "Compact", "", []),
+        command: () => ["volume", "compact", volume.name],
+        success: () => format(_("Compacted volume $0"), volume.name),
+    });
+}
+
 export function clone(volume, snapshot = "") {
     const source = snapshot ? `${volume.name}@${snapshot}` : volume.name;
     openDialog({

@@ -90,6 +90,7 @@ function spaceProperties(volume) {
         [_("Size"), size(volume.size_bytes), volume.thin && below(_("Thin provisioned"))],
         [_("Allocated"), allocated > 0 && format(_("$0 usable, $1 raw"), size(allocated), size(raw)),
             hasReserve && below(_("Includes a reserve for new writes"))],
+        [_("Reclaimable"), volume.reclaimable_bytes > 0 && size(volume.reclaimable_bytes)],
         [_("Encryption"), volume.key_id && format(_("LUKS2, key $0"), volume.key_id)],
         [_("Used by data"), volume.thin && measured(data_bytes)],
         [_("Used by snapshots"), volume.snapshots.length > 0 && measured(snapshot_bytes)],
@@ -97,6 +98,8 @@ function spaceProperties(volume) {
 }
 
 function actions(volume) {
+    if (volume.deleting && !volume.head)
+        return button(_("Delete"), () => dialogs.remove(volume), { kind: "danger" });
     if (volume.origin) {
         return (volume.origin.backup || volume.origin.error) && [
             button(_("Rename"), () => dialogs.rename(volume)),
@@ -116,6 +119,10 @@ function actions(volume) {
         button(_("Rename"), () => dialogs.rename(volume)),
         volume.labels && button(_("Labels"), () => dialogs.setLabels(volume)),
         button(_("Clone"), () => dialogs.clone(volume)),
+        (volume.thin || volume.reclaimable_bytes > 0) && volume.service?.kind !== "store" &&
+            button(_("Compact"), () => dialogs.compact(volume), {
+                blocker: volume.snapshots.length > 0 ? _("Delete its snapshots first") : volume.head && _("Detach the volume first"),
+            }),
         button(_("Delete"), () => dialogs.remove(volume),
             { kind: "danger", blocker: volume.head && _("Detach the volume first") }),
     ];

@@ -68,6 +68,14 @@ def test_clone_that_fails_while_pending_is_not_ready(run: Run, cluster: FakeClus
     assert "ready" not in done.output
 
 
+def test_compact_waits_until_the_volume_is_usable(run: Run, cluster: FakeCluster, monkeypatch):
+    monkeypatch.setattr(clone, "OBSTACLE_S", 0.0)
+    make_pending(cluster, 3, "its head is unreachable")
+    done = run("volume", "compact", "data")
+    assert not cluster.volumes[0].clone_pending
+    assert "can be attached; its space returns when job j1 ends" in done.output
+
+
 def test_no_wait_does_not_claim_readiness(run: Run, cluster: FakeCluster) -> None:
     make_pending(cluster, 100)
     assert run(*CLONE, "--no-wait").output == "clone data: job j1 has started\n"

@@ -84,6 +84,30 @@ def test_clone_of_a_thin_volume_is_thin(cluster: Cluster) -> None:
     cluster.clean()
 
 
+def test_compaction_returns_discarded_space(cluster: Cluster) -> None:
+    head, other, device = cluster[HEAD], cluster[OTHER], "/dev/vastsky/data"
+    cluster.ctl("volume create data 256M --thin", 90)
+    cluster.ctl(f"volume attach data {HEAD}", 120)
+    head.run(f"dd if=/dev/urandom of={device} bs=1M count=8 oflag=direct conv=fsync", 90)
+    head.run(f"blkdiscard -f -l 6M {device}", 60)
+    checksum = f"dd if={device} iflag=direct bs=1M count=8 status=none | sha256sum"
+    wanted, before = head.run(checksum, 60).stdout, cluster.volume("data")
+    cluster.ctl("volume detach data", 90)
+    cluster.ctl("volume compact data", 240)
+    cluster.ctl(f"volume attach data {OTHER}", 240)
+    assert other.run(checksum, 90).stdout == wanted
+    eventually(
+        "the source is gone", lambda: before.id not in cluster.ctl("volume list").stdout, 240
+    )
+    assert other.run(checksum, 60).stdout == wanted
+    after = cluster.volume("data")
+    assert after.raw_bytes < before.raw_bytes
+    assert after.space_used_bytes < 6 << 20
+    cluster.ctl("volume detach data", 90)
+    cluster.ctl("volume delete data --yes", 90)
+    cluster.clean()
+
+
 def test_clones_of_a_golden_image_outlive_a_power_cut_of_its_head(cluster: Cluster) -> None:
     """The image is detached. A head takes it for as long as its clones are copied."""
     head, names = cluster[HEAD], ("one", "two", "three")

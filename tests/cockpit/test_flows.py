@@ -231,6 +231,16 @@ def test_guest_disk_labels_and_larger_clone(host: SimulatedHost, show: Show) -> 
     page.shows("Volume twin", "3.0 MiB")
 
 
+def test_compact(host: SimulatedHost, show: Show) -> None:
+    request = requests.CreateVolume(name="web", size_bytes=8 << 20, thin=True)
+    host.do(lambda cluster: cluster.do(request))
+    page = show(host).go("volumes/web")
+    page.click("Compact")
+    page.shows("vastskyctl volume compact web")
+    page.click("Compact")
+    page.shows("Compacted volume web", "Volume web")
+
+
 def test_classes_local_copy_and_rebalancing(host: SimulatedHost, show: Show) -> None:
     host.do(create("web"))
     (disk, *_) = host.do(lambda cluster: disks_of(cluster, "web"))

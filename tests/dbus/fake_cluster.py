@@ -239,6 +239,7 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.MoveVolume: JobKind.ATTACH,
     requests.CreateSnapshot: JobKind.SNAPSHOT,
     requests.CloneVolume: JobKind.CLONE,
+    requests.CompactVolume: JobKind.COMPACT,
     requests.AddBackupTarget: JobKind.TARGET,
     requests.CreateBackup: JobKind.BACKUP,
     requests.VerifyBackups: JobKind.VERIFY,

@@ -77,7 +77,8 @@ async def test_introspection_lists_properties_and_methods(
     assert said.splitlines() == ['s "degraded"', 's "attached"', f"t {VOLUMES[0].size_bytes}"]
     said = await shell(f"busctl introspect {where}", environment)
     assert [line.split()[0] for line in said.splitlines() if "method" in line] == [
-        ".AddShareUser", ".Attach", ".AttachSnapshot", ".Backup", ".Clone", ".Delete",
+        ".AddShareUser", ".Attach", ".AttachSnapshot", ".Backup", ".Clone", ".Compact",
+        ".Delete",
         ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".Failover",
         ".GetStatistics", ".Grow", ".ListChanges", ".Move", ".Promote",
         ".RemoveShareUser", ".Rename", ".Rollback",

@@ -162,6 +162,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "AddShareUser", "ssa{sv}", ["alice", "secret", {}], "manage-shares", DATA),
     (VOLUME, "SetSharePassword", "ssa{sv}", ["alice", "secret", {}], "manage-shares", DATA),
     (VOLUME, "RemoveShareUser", "sa{sv}", ["alice", {}], "manage-shares", DATA),
+    (VOLUME, "Compact", "a{sv}", [{}], "change-volume", DATA),
     (VOLUME, "Clone", "sa{sv}", ["vm17", {}], "create-volume", DATA),
     (VOLUME, "Rollback", "sa{sv}", ["monday", {}], "destroy-data", DATA),
     (VOLUME, "DeleteSnapshot", "sa{sv}", ["monday", {}], "destroy-data", DATA),

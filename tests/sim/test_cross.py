@@ -55,6 +55,7 @@ DEFAULT_SAMPLE = {
 }
 # The rest of the sample: slow setups, and further combinations.
 LONG_SAMPLE = {
+    "two-hosts/mounted/compact": DONE,
     "one-host/healthy/maintain-head": REFUSED,
     "two-hosts/healthy/snapshot": DONE,
     "one-host/disk-missing/backup": DONE,

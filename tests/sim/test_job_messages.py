@@ -74,6 +74,11 @@ async def rebuild(cluster: SimCluster) -> tuple[Job, str]:
     return jobs[0], "h2"
 
 
+async def compact(cluster: SimCluster) -> tuple[Job, str]:
+    await cluster.do(requests.CreateVolume(name="w", size_bytes=8 * MIB, copies=3, thin=True))
+    return await starting(requests.CompactVolume(volume="w"), "s2", attach=False)(cluster)
+
+
 async def delete_share(cluster: SimCluster) -> tuple[Job, str]:
     await cluster.create(size_bytes=16 * MIB)
     await cluster.attach(head="h2")
@@ -141,6 +146,7 @@ STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.GROW, starting(requests.GrowVolume(volume="v", size_bytes=32 * MIB), "h2")),
     (JobKind.SNAPSHOT, starting(requests.CreateSnapshot(volume="v", name="a"), "h2")),
     (JobKind.CLONE, starting(requests.CloneVolume(volume="v", name="w"), "h2")),
+    (JobKind.COMPACT, compact),
     (JobKind.SHARE, starting(SHARE, "h2")),
     (JobKind.DELETE, delete_share),
     (JobKind.TARGET, starting(ADD_TARGET, "h2")),

@@ -4,8 +4,31 @@ from tools.mutants.mutant import mutant
 
 _TESTS = "tests/sim/test_unzeroed_pools.py"
 _SPECS = "vastskyd/manager/derived/desired_state.py"
+_COMPACTION = "vastskyd/manager/features/reclaim/compaction.py"
+_LAGGING = "tests/sim/test_compaction.py::test_database_is_lost_while_the_disks_of_one_volume_lag"
 
 MUTANTS = (
+    mutant(
+        "compaction-trusts-a-small-clone",
+        "a volume is replaced by a clone that is then deleted for lack of space",
+        _COMPACTION,
+        ("is_mapped(context, clone) and ", ""),
+        "tests/sim/test_compaction.py::test_failed_compaction_leaves_the_volume_unchanged[NoSpace]",
+    ),
+    mutant(
+        "compaction-with-unrecorded-clone",
+        "a volume is replaced by a clone that no disk records",
+        _COMPACTION,
+        (" and own <= recorded_legs(context, segment)", ""),
+        f"{_LAGGING}[clone]",
+    ),
+    mutant(
+        "compaction-with-unrecorded-deletion",
+        "a clone is used while a database rebuild would still drop it",
+        _COMPACTION,
+        ("is_recorded(context, source.segments[0])", "True"),
+        f"{_LAGGING}[source]",
+    ),
     mutant(
         "pool-maps-unzeroed-space",
         "the initial metadata of a volume that has grown maps old disk contents",

@@ -467,6 +467,13 @@ VOLUME = Interface(
             raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
         ),
         Method(
+            "Compact", requests.CompactVolume,
+            "Returns the unused space of a detached volume without snapshots. The volume gets a new"
+            " id, which is the job's subject, and can be attached once ClonePending is false.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(BusyError, ConflictError, ExistsError, NoSpaceError, NotFoundError),
+        ),
+        Method(
             "Clone", requests.CloneVolume,
             "Clones the volume or one of its snapshots. The clone is usable on any head once its"
             " property ClonePending is false. The job completes when its data has been copied.",
@@ -569,6 +576,7 @@ VOLUME = Interface(
         Property("ToleratedFailures", "tolerated_failures"),
         Property("ClonePending", "clone_pending"),
         Property("CloneObstacle", "clone_obstacle"),
+        Property("ReclaimableBytes", "reclaimable_bytes"),
         Property("Deleting", "deleting"),
     ),
 )  # fmt: skip

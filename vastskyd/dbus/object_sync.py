@@ -9,7 +9,7 @@ from vastskyd.dbus.exported_objects import ExportedObjects
 from vastskyd.dbus.job_objects import JobTracker
 from vastskyd.dbus.object_paths import Kind, ObjectRef, ref_of
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.jobs import CLONE_JOBS, Job, JobKind
 from vastskyd.model.errors import VastskyError
 
 log = logging.getLogger(__name__)
@@ -20,7 +20,7 @@ _POLL_S = 5.0
 _IDLE_POLL_S = 60.0
 FIRST_POLL_S = 5.0  # time for the session with the manager to begin
 _TICK_S = 10.0  # the update interval when nothing changes on this host
-_VOLUME_JOBS = (JobKind.REBUILD, JobKind.SCRUB, JobKind.CHANGE, JobKind.CLONE)
+_VOLUME_JOBS = (JobKind.REBUILD, JobKind.SCRUB, JobKind.CHANGE, *CLONE_JOBS)
 
 
 class ObjectSync:

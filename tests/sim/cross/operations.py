@@ -2,6 +2,8 @@
 
 import asyncio
 import math
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 from tests.sim import backups, moves, stores
 from tests.sim.cross.scenario import IQN, SETTLE_S, Scenario, Setup
@@ -123,28 +125,62 @@ class RollBack(Operation):
         await scenario.overwrite(scenario.places[:4])
 
     async def start(self) -> None:
-        scenario, cluster = self.scenario, self.cluster
-        head = await scenario.device_host()
-        scenario.pause_writing()
-        try:
-            await scenario.finish_io()
-            detach = await cluster.start_job(requests.DetachVolume(volume=scenario.name))
-            async with asyncio.timeout(SETTLE_S):
-                detach = await cluster.job(detach)
-            if detach.state is JobState.FAILED:
-                if scenario.setup.shared:  # the reachable users have detached it
-                    await cluster.do(requests.AttachVolume(volume="v", head=head, also=True))
-                raise BusyError(detach.message)
+        scenario = self.scenario
+        async with _detached(scenario):
             asked_s = scenario.world.now_s()
-            try:
-                await cluster.ask(requests.RollBackVolume(volume=scenario.name, snapshot="base"))
-                _expect_snapshot(scenario, "before-base", asked_s)
-                await asyncio.sleep(0.01)
-                scenario.expect_contents(scenario.name, self._base)
-            finally:
-                await cluster.attach(scenario.name, head)
+            await self.cluster.ask(requests.RollBackVolume(volume=scenario.name, snapshot="base"))
+            _expect_snapshot(scenario, "before-base", asked_s)
+            await asyncio.sleep(0.01)
+            scenario.expect_contents(scenario.name, self._base)
+
+
+@asynccontextmanager
+async def _detached(scenario: Scenario) -> AsyncIterator[None]:
+    cluster, head = scenario.cluster, await scenario.device_host()
+    scenario.pause_writing()
+    try:
+        await scenario.finish_io()
+        detach = await cluster.start_job(requests.DetachVolume(volume=scenario.name))
+        async with asyncio.timeout(SETTLE_S):
+            detach = await cluster.job(detach)
+        if detach.state is JobState.FAILED:
+            if scenario.setup.shared:  # the reachable users have detached it
+                await cluster.do(requests.AttachVolume(volume="v", head=head, also=True))
+            raise BusyError(detach.message)
+        try:
+            yield
         finally:
-            scenario.resume_writing()
+            await cluster.attach(scenario.name, head)
+    finally:
+        scenario.resume_writing()
+
+
+class Compact(Operation):
+    """Includes detaching and attaching the volume. It is cancelled if it cannot be prepared."""
+
+    needs_hosts = needs_space = is_exclusive = True
+
+    def impossible(self) -> str:
+        return "has snapshots" if self.expected.snapshots else ""
+
+    async def prepare(self) -> None:
+        await self.scenario.checker.snapshots.make(self.scenario.name, "gone")
+        await self.cluster.ask(requests.DeleteSnapshot(volume=self.scenario.name, snapshot="gone"))
+
+    async def start(self) -> Job:
+        cluster, self._old = self.cluster, self.cluster.state_of(self.scenario.name).id
+        async with _detached(self.scenario):
+            job = await cluster.start_job(requests.CompactVolume(volume=self.scenario.name))
+            for _ in range(120):
+                if not any(each.replaces for each in cluster.state().volumes.values()):
+                    return job
+                await asyncio.sleep(0.5)
+            waiting = await backups.shown(cluster, job)
+            await cluster.ask(requests.CancelJob(job=job.id))
+            raise BusyError(waiting.message)
+
+    async def completed(self, job: Job | None) -> None:
+        assert self._old not in self.cluster.state().volumes
 
 
 class Clone(Operation):
@@ -619,6 +655,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "rollback": RollBack,
     "clone": Clone,
     "larger-clone": LargerClone,
+    "compact": Compact,
     "label": Label,
     "backup": BackUp,
     "restore": Restore,

@@ -233,7 +233,7 @@ class PoolFull(State):
         return not setup.is_large  # its pool takes millions of writes
 
     def reason(self, operation: Operation) -> str:
-        if isinstance(operation, operations.RollBack):
+        if isinstance(operation, operations.RollBack | operations.Compact):
             return "in use"  # by the writes that wait
         if isinstance(operation, operations.MaintainHead) and self.scenario.setup.shared:
             return "space|room|full"  # the hand-over waits for the writes
@@ -283,6 +283,8 @@ class _Running(State):
         return cls.operation.applies(setup, without_other=False)
 
     def reason(self, operation: Operation) -> str:
+        if isinstance(operation, operations.Compact):
+            return "has snapshots or unfinished clones|is being repaired, changed or read"
         return self.words if operation.is_exclusive else ""
 
     async def begin(self) -> None:

@@ -105,6 +105,7 @@ def show_volume(view: views.VolumeView) -> None:
             ("Snapshots", _schedule(view)),
             *backup_properties(view),
             ("Space used", _space_used(view)),
+            ("Reclaimable", format_size(view.reclaimable_bytes) if view.reclaimable_bytes else ""),
             ("Message", view.message),
         )
     )

@@ -56,6 +56,13 @@ _OVERRIDES = ("shared", "disk_class", "local_copy", "cache")
 
 def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     """Records the clone, and returns the job that ends when it has been copied."""
+    clone = add_clone(context, request)
+    total_bytes = missing_bytes(context, clone)
+    return context.start_job(JobKind.CLONE, clone.id, clone.name, total_bytes=total_bytes)
+
+
+def add_clone(context: PlanningContext, request: CloneVolume, *, sparse: bool = False) -> Volume:
+    """Records and returns the clone. If `sparse`, most of its source's pool may be unused."""
     source = context.records.volume(request.volume)
     name = volume_name(request.name)
     check_name_free(context, name)
@@ -81,7 +88,7 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
             check_pool_size(msgspec.structs.replace(clone, pool=pool), clone.usable_bytes)
             policy = placement_policy(context, clone.copies, clone.layout, key_id=clone.key_id)
             check_thin_size(clone.size_bytes, policy)
-        space = _thin_space(context, source, pool, clone)
+        space = _thin_space(context, source, pool, clone, sparse=sparse)
         unzeroed = pool.unzeroed or supports_unzeroed(context, ())
         own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed, block_bytes=pool.block_bytes)
         clone = msgspec.structs.replace(clone, pool=own)
@@ -91,8 +98,7 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     context.records.put(with_clone_segments(context, disk, clone, space))
     of = source.name if snapshot is None else f"{source.name}@{snapshot.name}"
     context.event(Severity.INFO, "volume-cloned", clone.id, f"volume {name} is a clone of {of}")
-    total_bytes = missing_bytes(context, context.records.volumes[clone.id])
-    return context.start_job(JobKind.CLONE, clone.id, name, total_bytes=total_bytes)
+    return context.records.volumes[clone.id]
 
 
 def _with_options(
@@ -130,7 +136,9 @@ def _supports_thin_clones(context: PlanningContext, source: Volume) -> bool:
     return not hosts_without(context, Capability.THIN_CLONES, (*heads, *all_managers(context)))
 
 
-def _thin_space(context: PlanningContext, source: Volume, pool: Pool, clone: Volume) -> PoolSpace:
+def _thin_space(
+    context: PlanningContext, source: Volume, pool: Pool, clone: Volume, *, sparse: bool
+) -> PoolSpace:
     """Returns the first space of a thin clone's pool. Raises NoSpaceError if the clone may not fit.
 
     All of that space is copied, so it includes none that is free. Unless the source's usage shows
@@ -144,7 +152,8 @@ def _thin_space(context: PlanningContext, source: Volume, pool: Pool, clone: Vol
     whole_bytes = min(metadata_for(clone.size_bytes, pool.block_bytes), metadata_left_bytes(()))
     metadata_bytes = min(align_up(used_bytes // _METADATA_SHARE), whole_bytes)
     metadata_bytes = max(METADATA_MIN_BYTES, metadata_bytes)
-    place_for(context, clone, metadata_bytes + min(clone.size_bytes, used_bytes + STEP_MIN_BYTES))
+    most_bytes = min(clone.size_bytes, used_bytes + STEP_MIN_BYTES)
+    place_for(context, clone, metadata_bytes + (0 if sparse else most_bytes))
     is_alone = not (pool.snapshots or pool.clones or pool.backups or pool.steps)
     is_exact = report is not None and is_alone and used_bytes >= pool_bytes // _EXACT_FROM_SHARE
     return PoolSpace(metadata_bytes, max(GRAIN_BYTES, used_bytes if is_exact else 0))

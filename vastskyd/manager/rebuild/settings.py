@@ -51,6 +51,8 @@ def settle_services(records: Transaction) -> Iterator[str]:
     owners: dict[str, str] = {}
     served = [(each, each.serving) for each in records.volumes.values() if each.serving]
     for volume, serving in sorted(served, key=lambda pair: (not pair[0].attachment, pair[0].name)):
+        if volume.replaces is not None:  # it shares the address with its source, but is not in use
+            continue
         if serving.ip and owners.setdefault(serving.ip, volume.name) != volume.name:
             kept = serving.store and msgspec.structs.replace(serving, address="")
             records.put(msgspec.structs.replace(volume, serving=kept))

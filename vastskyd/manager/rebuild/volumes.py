@@ -159,7 +159,7 @@ class _Rebuilding:
             *(as_journal(journals[s.parity.journal], s, s.parity) for s in segments if s.parity),
         )
         unseen = any(self._is_unseen(leg.extent) for s in parts for leg in s.legs)
-        name = self._free_name(newest.volume_name, volume)
+        name = self._free_name(self._name(volume), volume)
         if epoch == 0:
             parts = self._completed(name, parts, newest.copies)
         if is_blank:  # legs that have left their disks are replaced
@@ -186,9 +186,6 @@ class _Rebuilding:
             last_journal=max((*journal_indexes(found), *journals), default=0),
         )
         self._put_with_settings(_with_own_layouts(rebuilt), found, stack)
-        for segment in parts:
-            if not segment.legs:
-                self._missing.append(f"volume {name}: no leg of {segment_name(rebuilt, segment)}")
 
     def _put_with_settings(
         self, volume: Volume, found: tuple[LocatedExtent, ...], stack: StackInventory | None
@@ -272,14 +269,18 @@ class _Rebuilding:
         if len(heads) != 1:
             return None, None
         export = exports[0]
-        if export.head in self._source.hosts:
+        mending = self._inventories.is_repair(volume, epoch)
+        built = {(head, each.epoch) for head, each in self._inventories.stacks.get(volume, ())}
+        if mending and (export.head, epoch) in built:
+            # While fencing, the head would fail these devices, and then keep them for this epoch.
+            state = AttachmentState.ATTACHING
+        elif export.head in self._source.hosts:
             # It was being attached, or its head has restarted. It waits for all legs.
             state = AttachmentState.FENCING
         else:
             state = AttachmentState.ATTACHED
             self._hosts.put_unseen(export.head, Role.HEAD)
         on = self._attached_on(export.head, epoch, export.export_key, state)
-        mending = self._inventories.is_repair(volume, epoch)
         return msgspec.structs.replace(on, mending=mending), None
 
     def _attached_on(
@@ -380,8 +381,10 @@ class _Rebuilding:
         )
 
     def _name(self, volume: VolumeId) -> str:
-        names = [f.record.volume_name for f in self._inventories.volumes.get(volume, ())]
-        return next((name for name in names if name), volume)
+        """Prefers the name that was written together with the newest settings."""
+        records = [f.record for f in self._inventories.volumes.get(volume, ())]
+        records.sort(key=lambda each: (not each.segment, each.set_revision, each.id), reverse=True)
+        return next((each.volume_name for each in records if each.volume_name), volume)
 
     # --- extents ----------------------------------------------------------------------------
 
@@ -500,6 +503,9 @@ class _Rebuilding:
         self._missing[:0] = [
             f"node {node.id}" for node in self._transaction.nodes.values() if node.unseen
         ]
+        for volume in self._transaction.volumes.values():
+            lost = (segment_name(volume, s) for s in volume.stored_segments() if not s.legs)
+            self._missing += [f"volume {volume.name}: no leg of {name}" for name in lost]
         for disk in self._transaction.disks.values():
             if disk.state is DiskState.UNSEEN:
                 names = {

@@ -3,7 +3,7 @@
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.jobs import JobKind, JobState
+from vastskyd.model.cluster.jobs import CLONE_JOBS, JobKind, JobState
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import BusyError, ConflictError, from_code
 
@@ -18,7 +18,7 @@ def delete_detached(context: PlanningContext, volume: Volume) -> None:
         JobKind.CHANGE,
         JobKind.GROW,
         JobKind.SNAPSHOT,
-        JobKind.CLONE,
+        *CLONE_JOBS,
         subject=volume.id,
     ):
         context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))

@@ -9,7 +9,7 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.model.clone_sources import source_volume
-from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.jobs import CLONE_JOBS
 from vastskyd.model.cluster.records import Leg, Volume
 from vastskyd.model.errors import (
     ConflictError,
@@ -110,7 +110,7 @@ def check_copied(context: PlanningContext, volume: Volume, what: str) -> None:
     source = source_of(context, volume)
     if source is None:
         return
-    jobs = context.running_jobs(JobKind.CLONE, subject=volume.id)
+    jobs = context.running_jobs(*CLONE_JOBS, subject=volume.id)
     wait = (
         f"`vastskyctl job wait {jobs[0].id}`" if jobs else f"`vastskyctl volume show {volume.name}`"
     )

@@ -16,6 +16,8 @@ from vastskyd.model.record import Record
 K = TypeVar("K")
 T = TypeVar("T")
 
+GROWN_POOL = "grown pool"
+"""The tag of volumes without snapshots whose pool has been extended or added."""
 _GROUPS = ("attached_on", "standby_for", "used_on", "store_parts")
 
 
@@ -229,7 +231,8 @@ def _with(members: frozenset[T], member: T, is_wanted: object) -> frozenset[T]:
 
 def _tags(volume: Volume) -> set[str]:
     snapshots = () if volume.pool is None else volume.pool.snapshots
-    return selectors(volume.labels) | {f"@{each.name}" for each in snapshots if not each.automatic}
+    tags = selectors(volume.labels) | {f"@{each.name}" for each in snapshots if not each.automatic}
+    return tags | {GROWN_POOL} if volume.pool and volume.segments[1:] and not snapshots else tags
 
 
 def _disk_at(record: Record | None) -> tuple[NodeId, DiskId] | None:

@@ -25,6 +25,7 @@ class JobKind(StrEnum):
     GROW = "grow"
     SNAPSHOT = "snapshot"  # a snapshot is created, attached or detached
     CLONE = "clone"  # a new volume is copied from its source
+    COMPACT = "compact"  # a volume is replaced by its clone
     MAINTAIN = "maintain"  # a host is prepared for maintenance
     SHARE = "share"  # a share is started or changed
     STORE = "store"  # an object store is created or changed
@@ -39,6 +40,8 @@ class JobKind(StrEnum):
     VERIFY = "verify"  # of a volume's backups
     PRUNE = "prune"  # a backup is deleted, or the weekly prune and partial check run
 
+
+CLONE_JOBS: Final = (JobKind.CLONE, JobKind.COMPACT)
 
 ADDED_JOB_KINDS: Final = {
     JobKind.CHANGE: (1, JobKind.REBUILD),
@@ -60,6 +63,7 @@ ADDED_JOB_KINDS: Final = {
     JobKind.PROMOTE: (3, JobKind.CREATE),
     JobKind.VERIFY: (2, JobKind.SCRUB),
     JobKind.PRUNE: (2, JobKind.SCRUB),
+    JobKind.COMPACT: (3, JobKind.REBUILD),
 }
 """The job kinds that older releases do not support, each with the level that introduced it and the
 kind that older releases receive instead.

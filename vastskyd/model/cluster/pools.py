@@ -96,6 +96,13 @@ class ThinClone(SparseRecord):
     data_bytes: int
 
 
+class Replacement(SparseRecord):
+    """The volume whose place and name a compacted clone is about to take."""
+
+    source: VolumeId
+    name: str
+
+
 def thin_clone_devices(device: int) -> tuple[int, int]:
     """Returns the two thin devices that precede the source `device` of a thin clone: an unchanging
     snapshot, and the device with the clone's thin metadata (clone_sources.py)."""

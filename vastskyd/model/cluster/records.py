@@ -15,7 +15,7 @@ from vastskyd.model.cluster.flushes import FlushProfile
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
-from vastskyd.model.cluster.pools import Pool, SnapshotSchedule
+from vastskyd.model.cluster.pools import Pool, Replacement, SnapshotSchedule
 from vastskyd.model.cluster.scrubs import Scrub, ScrubResult
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.smart import SmartHistory
@@ -487,6 +487,7 @@ VOLUME_FIELDS: Final = {
     "last_use": VolumeField(level=2, stored=True),
     "move_to": VolumeField(level=2),
     "moved_from": VolumeField(level=2),
+    "replaces": VolumeField(level=3, stored=True),
     "deleting": VolumeField(level=3, stored=True, shown=True),
 }
 
@@ -583,6 +584,7 @@ class Volume(SparseRecord):
     """The target of a hand-over that has not begun."""
     moved_from: NodeId | None = None
     """During a hand-over: the head to return to if the next one fails."""
+    replaces: Replacement | None = None
     deleting: bool = False
     """It was deleted, and remains only for its snapshots and clones."""
 

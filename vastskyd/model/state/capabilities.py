@@ -260,6 +260,14 @@ class Capability(Enum):
         cluster=lambda cluster: cluster.copies != 2,
         jobs=(JobKind.NODE,),
     )
+    COMPACTION = Row(
+        "compacting a volume",
+        "0.5.0",
+        Scope.ALL,  # storage hosts record its steps for a rebuild of the database
+        roles=(Role.MANAGER,),
+        volumes=lambda volume: volume.replaces,
+        jobs=(JobKind.COMPACT,),
+    )
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),

@@ -1,4 +1,4 @@
-"""Defines `vastskyctl volume clone`."""
+"""Defines `vastskyctl volume clone` and `volume compact`."""
 
 import time
 from typing import TYPE_CHECKING
@@ -11,6 +11,7 @@ from vastskyd.cli.commands.volume.arguments import (
     ask_volume,
     attach_option,
     check_head,
+    name_argument,
     or_attach,
     split_name,
     this_head,
@@ -22,6 +23,7 @@ from vastskyd.cli.options import (
     RequestOptions,
     change_options,
     json_option,
+    no_wait_option,
     not_empty,
     option,
     size_bytes,
@@ -149,6 +151,43 @@ def clone(
                 print_json(views.JobList(jobs=tuple(jobs)) if head else jobs[0])
 
 
+@click.command()
+@name_argument
+@option("--wait", is_flag=True, help="Wait until the background copy has finished.")
+@change_options
+@no_wait_option
+@json_option
+def compact(name: str, wait: bool, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+    """Return a volume's unused space to the cluster.
+
+    The volume must be detached and have no snapshots. The command returns when it can be attached
+    again, and its data is copied to new space in the background. It keeps its name, settings and
+    schedules, but gets a new id, iSCSI target name and backup repository.
+
+    \b
+    Example:
+      vastskyctl volume compact data
+
+    With --json: Job.
+    """
+    if wait and no_wait:
+        raise click.UsageError("--no-wait cannot be combined with --wait")
+    request = options.apply(requests.CompactVolume(volume=name))
+    with connect() as client:
+        if wait or no_wait or options.dry_run:
+            start_job(client, request, as_json=as_json, no_wait=no_wait)
+            return
+        job = client.ask(request, requests.JobStarted).job
+        pending = _PendingSnapshot(client, job.subject)
+        job = wait_visibly(client, job, as_json=as_json, until=pending.exists)
+    if as_json:
+        print_json(job)
+    if job.state is not JobState.RUNNING:
+        report_end(job, as_json=as_json)
+    elif not as_json:
+        say(f"volume {job.about} can be attached; its space returns when job {job.id} ends")
+
+
 class _PendingSnapshot:
     """The wait for a clone's snapshot. `obstacle` is the source's fault at the last poll."""
 
@@ -157,6 +196,9 @@ class _PendingSnapshot:
         self._request = requests.ListVolumes(volume=clone)
         self._unobstructed_s = time.monotonic()
         self.obstacle = ""
+
+    def exists(self) -> bool:
+        return self.is_over() and not self.obstacle
 
     def is_over(self) -> bool:
         """Returns whether the snapshot exists, or the source has had a fault for too long."""

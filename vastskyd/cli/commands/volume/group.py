@@ -94,6 +94,7 @@ volume.commands = LazyCommands(
         "delete": "volume.delete:delete",
         "snapshot": "volume.snapshot_aliases:snapshot",
         "clone": "volume.clone:clone",
+        "compact": "volume.clone:compact",
         "rollback": "volume.snapshot_aliases:rollback",
         "changes": "volume.changes:changes",
         "export": "volume.export_import:export",

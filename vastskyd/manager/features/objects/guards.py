@@ -10,6 +10,7 @@ from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import VolumeId
 
 _REFUSED = (
+    requests.CompactVolume,
     requests.DeleteVolume,
     requests.RenameVolume,
     requests.StopServing,
@@ -24,8 +25,7 @@ def check_stores(context: PlanningContext, request: requests.ChangeRequest) -> N
         _check_cancel(context, request)
     if not isinstance(request, (*_REFUSED, requests.RollBackVolume)):
         return
-    records, text = context.records, request.volume
-    volume = records.volumes.get(VolumeId(text)) or records.volume_named(text)
+    records, volume = context.records, context.records.find_volume(request.volume)
     store = None if volume is None else store_of(records, volume)
     if volume is None or store is None:
         return

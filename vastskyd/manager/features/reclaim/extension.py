@@ -1,9 +1,10 @@
-"""Deletes volumes after their last snapshot and clone."""
+"""Deletes volumes after their last snapshot and clone, and registers compaction."""
 
 from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from vastskyd.manager.features.reclaim import compaction
 from vastskyd.manager.rules.deletion import delete_detached, is_needed
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
@@ -24,7 +25,9 @@ def delete_unused(context: PlanningContext) -> None:
 
 def _check_request(context: PlanningContext, request: requests.ChangeRequest) -> None:
     """Limits a deleted volume to the requests that use, protect or delete its remaining data."""
-    match request, context.records.find_volume(getattr(request, "volume", "")):
+    if volume := context.records.find_volume(getattr(request, "volume", "")):
+        compaction.check_prepared(context, volume, request)
+    match request, volume:
         case requests.DeleteVolume() | requests.DeleteSnapshot() | requests.VerifyBackups(), _:
             pass
         case requests.AttachVolume(force=True) | requests.DetachVolume() | requests.SetCopies(), _:
@@ -40,6 +43,7 @@ def _check_request(context: PlanningContext, request: requests.ChangeRequest) ->
 
 def _finish_recovery(records: Transaction) -> Iterator[str]:
     """Keeps the deleted volumes that may have the only data of a clone or snapshot."""
+    yield from compaction.undo_prepared(records)
     for volume in [each for each in records.volumes.values() if each.deleting]:
         sources = () if volume.pool is None else volume.pool.clones
         related = (volume, *(records.volumes.get(each.clone) for each in sources))
@@ -49,8 +53,12 @@ def _finish_recovery(records: Transaction) -> Iterator[str]:
 
 
 RECLAIM = Extension[PlanningContext](
-    rules={Phase.VOLUMES: (delete_unused,)},
-    has_work=lambda _, volume: _is_unused(volume),
+    commands={requests.CompactVolume: compaction.compact_volume},
+    jobs=compaction.JOB_TYPES,
+    rules={Phase.VOLUMES: (compaction.replace_sources, delete_unused)},
+    has_work=lambda _, volume: _is_unused(volume) or volume.replaces is not None,
+    volume_view=compaction.volume_view,
+    notes=compaction.suggestions,
     check_request=_check_request,
     finish_recovery=_finish_recovery,
 )

@@ -37,7 +37,7 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.space.leg_placement import can_replace, place_elsewhere
 from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.manager.state.space.placement import FreeSpace
-from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.jobs import CLONE_JOBS, Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
@@ -244,7 +244,7 @@ def _start_if_needed(check: RepairCheck, volume: Volume) -> None:
 
 
 def _patience_s(context: PlanningContext, volume: Volume) -> float:
-    asked_for = context.running_jobs(JobKind.CHANGE, JobKind.CLONE, subject=volume.id)
+    asked_for = context.running_jobs(JobKind.CHANGE, *CLONE_JOBS, subject=volume.id)
     is_awaited = asked_for or has_readers(volume) or has_marks(volume)
     return CHANGE_START_DELAY_S if is_awaited else START_DELAY_S
 

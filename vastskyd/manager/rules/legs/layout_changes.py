@@ -176,7 +176,7 @@ def _end(context: PlanningContext, volume_id: VolumeId, index: int, change: Layo
     volume = context.records.volumes[volume_id]
     segment = volume.segments[index]
     if state_of(change) is LegState.BEHIND:
-        if _is_recorded(context, segment):
+        if is_recorded(context, segment):
             drop_change(context, volume, segment)
     elif (
         change.layout is not volume.layout
@@ -197,7 +197,7 @@ def _irreplaceable_legs(volume: Volume, change: LayoutChange) -> tuple[Leg, ...]
     return change.legs if journal is None or journal.initialised else (*change.legs, *journal.legs)
 
 
-def _is_recorded(context: PlanningContext, segment: Segment) -> bool:
+def is_recorded(context: PlanningContext, segment: Segment) -> bool:
     """Returns whether the disks of all in-sync legs have recorded the segment's current legs.
 
     An unreachable leg soon leaves the set.

@@ -13,7 +13,7 @@ from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.geometry import legs_for
 from vastskyd.manager.state.space.new_segments import conversion_shortage
-from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.jobs import CLONE_JOBS, JobKind
 from vastskyd.model.cluster.records import Layout, Volume, VolumeState
 from vastskyd.model.ids import VolumeId
 
@@ -46,7 +46,7 @@ def widen_volumes(context: PlanningContext) -> None:
 
 
 def _is_one_changing(context: PlanningContext) -> bool:
-    jobs = context.all_running_jobs(JobKind.CHANGE, JobKind.CLONE)
+    jobs = context.all_running_jobs(JobKind.CHANGE, *CLONE_JOBS)
     changing = (context.records.volumes.get(VolumeId(job.subject)) for job in jobs)
     return any(each and each.auto_legs and not wait_for_space(context, each) for each in changing)
 

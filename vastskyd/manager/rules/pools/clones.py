@@ -13,7 +13,7 @@ from vastskyd.manager.state.pools import PoolSpace, allocated
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.space.new_segments import place_more
 from vastskyd.model.clone_sources import source_disk
-from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.jobs import CLONE_JOBS, JobKind
 from vastskyd.model.cluster.layouts import SINGLE_COPY
 from vastskyd.model.cluster.pools import (
     CloneSource,
@@ -34,7 +34,7 @@ from vastskyd.model.cluster.records import (
     Severity,
     Volume,
 )
-from vastskyd.model.errors import ConflictError, NoSpaceError
+from vastskyd.model.errors import ConflictError, NoSpaceError, VastskyError
 from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId
 from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.units import GRAIN_BYTES, align_up, format_size
@@ -142,7 +142,7 @@ def _follow_overflow(context: PlanningContext, volume: Volume, source: CloneSour
             f"clone {clone.name} is deleted, because it cannot get the {format_size(needed_bytes)}"
             f" that the contents of volume {volume.name} need: {error.message}"
         )
-        _delete(context, clone, NoSpaceError(message, hint=error.hint))
+        abandon_clone(context, clone, NoSpaceError(message, hint=error.hint))
 
 
 def _extend(
@@ -166,11 +166,11 @@ def _extend(
         leg = _source_leg(context, disk, clone, segment, offset_bytes)
         clone = context.put_segment(clone, msgspec.structs.replace(segment, legs=(leg,)))
         offset_bytes += segment.length_bytes
-    for job in context.running_jobs(JobKind.CLONE, subject=clone.id):
+    for job in context.running_jobs(*CLONE_JOBS, subject=clone.id):
         context.records.put(msgspec.structs.replace(job, total_bytes=missing_bytes(context, clone)))
 
 
-def _delete(context: PlanningContext, clone: Volume, error: NoSpaceError) -> None:
+def abandon_clone(context: PlanningContext, clone: Volume, error: VastskyError) -> None:
     for job in context.running_jobs(*JobKind, subject=clone.id):
         context.fail_job(job, error)
     drop_volume(context, clone)

@@ -288,6 +288,12 @@ class CloneVolume(JobRequest):
     """Store one copy on this node, as far as it has space."""
 
 
+class CompactVolume(JobRequest):
+    """Replaces a volume by a copy without unused space. The job's subject is its new id."""
+
+    volume: str
+
+
 class SetSnapshotSchedule(ChangeRequest):
     """Sets a volume's snapshot schedule."""
 

@@ -217,6 +217,7 @@ class VolumeView(Record):
         "users": 2,
         "origin": 3,
         "deleting": 3,
+        "reclaimable_bytes": 3,
     }
 
     id: VolumeId
@@ -292,7 +293,7 @@ class VolumeView(Record):
     release."""
     clone_pending: bool = False
     """Whether the volume is a clone whose snapshot does not exist yet. It may then still include
-    later writes to its source."""
+    later writes to its source. Also true while its compaction is being prepared."""
     clone_obstacle: str = ""
     """The fault of the source that keeps a pending clone from getting its snapshot, if any."""
     labels: tuple[str, ...] = ()
@@ -319,6 +320,9 @@ class VolumeView(Record):
     """The hosts that have the `device` of a shared volume. Its head need not be one of them."""
     origin: OriginView | None = None
     """Set for a standby volume and an incomplete restore, neither of which can be attached."""
+    reclaimable_bytes: int = 0
+    """An estimate of the space per copy that compaction would return; 0 if it is little, and for a
+    detached thin volume."""
     deleting: bool = False
     """Whether the volume was deleted, and remains only for its snapshots and clones."""
 

@@ -1,0 +1,168 @@
+"""Compacts a volume by replacing it with its clone (docs/internals/on-disk.md#compaction)."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from vastskyd.manager.commands.clones import add_clone
+from vastskyd.manager.derived.job_progress import copy_progress, of_volume
+from vastskyd.manager.rules.deletion import defer_deletion, is_needed
+from vastskyd.manager.rules.legs.copy_changes import missing_bytes
+from vastskyd.manager.rules.legs.layout_changes import is_recorded
+from vastskyd.manager.rules.pools.clones import abandon_clone
+from vastskyd.manager.state.clones import check_copied, is_mapped, is_on_source, source_of
+from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.extension import JobType
+from vastskyd.manager.state.indexes import GROWN_POOL
+from vastskyd.manager.state.leg_status import recorded_legs
+from vastskyd.manager.state.pools import allocated, is_thin, pool_report, thin_data_bytes
+from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.manager.state.volumes import WAIT_HINT, check_detached
+from vastskyd.model.api.requests import (
+    AttachVolume,
+    ChangeRequest,
+    CloneVolume,
+    CompactVolume,
+    DeleteVolume,
+)
+from vastskyd.model.api.views import VolumeView
+from vastskyd.model.cluster.backups import BackupPlan
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.pools import Replacement
+from vastskyd.model.cluster.records import Segment, Volume
+from vastskyd.model.cluster.volume_settings import STORED, values_of
+from vastskyd.model.errors import BusyError, CancelledError, ConflictError
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.capabilities import Capability
+from vastskyd.model.units import MIB, format_size
+
+_PREFIX = "compacting-"
+_SUGGESTED_MIN_BYTES = 128 * MIB
+_SUGGESTED_SHARE = 10
+
+
+def compact_volume(context: PlanningContext, request: CompactVolume) -> Job:
+    source = context.records.volume(request.volume)
+    check_copied(context, source, "be compacted")
+    if source.pool is None:
+        outcome = f"volume {source.name} has no space to return"
+        return context.instant_job(JobKind.CHANGE, source.id, source.name, outcome)
+    _check_source(context, source)
+    check_cluster(context, Capability.COMPACTION, also=all_managers(context))
+    clone_request = CloneVolume(volume=source.id, name=_PREFIX + source.id, near=source.home or "")
+    clone = replace(add_clone(context, clone_request, sparse=True), **values_of(source, STORED))
+    replacement = Replacement(source=source.id, name=source.name)
+    context.records.put(replace(clone, replaces=replacement, cached=False, uses=()))
+    return context.start_job(JobKind.COMPACT, clone.id, source.name, missing_bytes(context, clone))
+
+
+def _check_source(context: PlanningContext, source: Volume) -> None:
+    name = source.name
+    if is_needed(source):
+        hint = f"delete its snapshots (`vastskyctl snapshot list {name}`), and wait for its clones"
+        raise ConflictError(f"volume {name} has snapshots or unfinished clones", hint=hint)
+    if any(segment.undecided_bytes for segment in source.segments):
+        hint = "resolve that first, as `vastskyctl status` explains: only one of them would remain"
+        raise ConflictError(f"the legs of volume {name} differ", hint=hint)
+    check_detached(source)
+    # A new attachment begins by writing the pool's record, with the clone, to the disks.
+    if source.attachment or context.running_jobs(*JobKind, subject=source.id):
+        raise BusyError(f"volume {name} is being repaired, changed or read", hint=WAIT_HINT)
+
+
+def check_prepared(context: PlanningContext, volume: Volume, request: ChangeRequest) -> None:
+    """Keeps the source and its clone unchanged until it is certain which of them remains."""
+    clone = context.records.volume_named(_PREFIX + volume.id) or volume
+    if clone.replaces and not (clone is volume and isinstance(request, DeleteVolume)):
+        message = f"the compaction of volume {clone.replaces.name} is being prepared"
+        hint = "try again shortly, or cancel its job: `vastskyctl job list --running` shows it"
+        raise (BusyError if isinstance(request, AttachVolume) else ConflictError)(
+            message, hint=hint
+        )
+
+
+def replace_sources(context: PlanningContext) -> None:
+    for clone in context.volumes():
+        if clone.replaces is None:
+            continue
+        source, name = context.records.volumes.get(clone.replaces.source), clone.replaces.name
+        if source is None or source.deleting:
+            is_final = source is None or is_recorded(context, source.segments[0])
+            renamed = clone if context.records.volume_named(name) else replace(clone, name=name)
+            context.records.put(replace(renamed, replaces=None) if is_final else renamed)
+        elif source.user_attachment():  # an object store has adopted it
+            abandon_clone(context, clone, BusyError(f"volume {name} was attached meanwhile"))
+        elif is_mapped(context, clone) and all(_is_stored(context, s) for s in clone.segments):
+            scheduled = (each for each in source.backups if each.schedule)
+            plans = (BackupPlan(target=each.target, schedule=each.schedule) for each in scheduled)
+            defer_deletion(context, source)
+            context.records.put(replace(clone, name=name, backups=tuple(plans)))
+
+
+def _is_stored(context: PlanningContext, segment: Segment) -> bool:
+    own = {leg.extent for leg in segment.all_legs() if not is_on_source(context, leg)}
+    return bool(own) and own <= recorded_legs(context, segment)
+
+
+def undo_prepared(records: Transaction) -> Iterator[str]:
+    """Drops the rebuilt clones that cannot have been used, because their source is not deleted."""
+    for clone in list(records.volumes.values()):
+        by_name = "" if clone.segments[0].legs else clone.name.removeprefix(_PREFIX)
+        source = records.volumes.get(clone.replaces.source if clone.replaces else VolumeId(by_name))
+        if source is None or source.deleting or clone.user_attachment():
+            continue
+        for each in (clone, *(e for e in records.extents.values() if e.volume == clone.id)):
+            records.delete(each)
+        if clone.replaces and clone.name == clone.replaces.name:
+            records.put(replace(source, name=clone.name))
+        yield f"the compaction of volume {records.volumes[source.id].name} is undone; repeat it"
+
+
+def _follow(context: PlanningContext, job: Job) -> None:
+    volume = context.job_volume(job)
+    if volume.replaces is None and source_of(context, volume) is None:
+        size = format_size(allocated(volume.segments).total_bytes)
+        context.end_job(job, f"volume {volume.name} is compacted, and has {size} allocated")
+
+
+def _cancel(context: PlanningContext, job: Job) -> None:
+    clone = context.job_volume(job)
+    if clone.replaces is None or clone.name == clone.replaces.name:
+        raise ConflictError(f"it is too late: the new copy has replaced volume {job.about}")
+    abandon_clone(context, clone, CancelledError(f"compacting volume {job.about} was cancelled"))
+
+
+JOB_TYPES = {JobKind.COMPACT: JobType(of_volume(copy_progress), _cancel, _follow)}
+
+
+def _reclaimable_bytes(context: PlanningContext, volume: Volume) -> int:
+    """Estimates the space per copy that the volume would not take again soon."""
+    is_refused = volume.origin or (volume.serving and volume.serving.store) or is_needed(volume)
+    if not volume.pool or is_refused or source_of(context, volume):
+        return 0
+    have_bytes, report = allocated(volume.segments).data_bytes, pool_report(context, volume)
+    needed_bytes = volume.size_bytes
+    if is_thin(volume) or volume.schedule or volume.backups:
+        if is_thin(volume):
+            needed_bytes = report.used_bytes if report else have_bytes
+        # A pool that grows in steps (state/pools.py) has up to this much free space.
+        needed_bytes += min(volume.size_bytes // 5, 2 * needed_bytes)
+    spare_bytes = have_bytes - max(needed_bytes, thin_data_bytes(volume.size_bytes, zeroed=False))
+    return spare_bytes * (spare_bytes >= max(_SUGGESTED_MIN_BYTES, have_bytes // _SUGGESTED_SHARE))
+
+
+def volume_view(context: PlanningContext, volume: Volume, view: VolumeView) -> VolumeView:
+    is_waiting = view.clone_pending or volume.replaces is not None
+    spare_bytes = _reclaimable_bytes(context, volume)
+    return replace(view, clone_pending=is_waiting, reclaimable_bytes=spare_bytes)
+
+
+def suggestions(context: PlanningContext) -> Iterator[str]:
+    records = context.records
+    grown = (records.volumes[each] for each in records.indexes.tagged.get(GROWN_POOL, ()))
+    spare = {v.name: _reclaimable_bytes(context, v) for v in grown}
+    if names := sorted(filter(spare.get, spare), key=lambda name: (-spare[name], name)):
+        size = format_size(sum(spare.values()))
+        yield f"`vastskyctl volume compact` would return about {size} from {join_names(names)}"
