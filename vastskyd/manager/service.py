@@ -206,6 +206,8 @@ class Manager:
         finally:
             await self._changes.end()
             networks.cancel()
+            async with self._pass_done:  # long polls continue on the restarted manager
+                self._pass_done.notify_all()
             for task in self._pushes.values():
                 task.cancel()
             pushes = self._pushes.values()
@@ -587,7 +589,7 @@ class Manager:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(left_s), self._pass_done:
                 await self._pass_done.wait()
-        return True
+        return not self._changes.has_ended
 
 
 def _is_running(state: Transaction, job: JobId) -> bool:
