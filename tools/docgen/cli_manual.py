@@ -14,7 +14,7 @@ from tools.docgen.markdown import escaped, item, paragraph
 from vastskyd.cli.commands.volume.delete import delete
 from vastskyd.cli.commands.volume.group import create
 from vastskyd.cli.main import main
-from vastskyd.cli.output.watch import watch_option
+from vastskyd.cli.output.watch import watch_options
 
 MANUAL_PAGE = Path(__file__).resolve().parents[2] / "docs/man/vastskyctl.1.md"
 _JSON_MARK = "With --json: "
@@ -38,7 +38,7 @@ def _common_options() -> dict[tuple[str, str | None], click.Option]:
         "--if-exists",
     )
     options = [each for each in (*_options(create), *_options(delete)) if each.opts[0] in names]
-    options += _options(watch_option(click.Command("")))
+    options += _options(click.command()(watch_options(lambda: None)))
     return {(each.opts[0], each.help): each for each in options}
 
 

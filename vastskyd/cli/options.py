@@ -109,6 +109,14 @@ def size_bytes(ctx: click.Context, param: click.Parameter, value: tuple[str, ...
         raise click.BadParameter(f"{error.message}: {error.hint}", ctx, param) from None
 
 
+def optional_size_bytes(ctx: click.Context, param: click.Parameter, value: str | None) -> int:
+    """Click callback that returns 0, the requests' default, only if the option is absent."""
+    found = 0 if value is None else size_bytes(ctx, param, (value,))
+    if value is not None and not found:
+        raise click.BadParameter("it must not be 0", ctx, param)
+    return found
+
+
 def duration_s(ctx: click.Context, param: click.Parameter, value: str) -> float:
     """Click callback that turns "90s", "30m", "1h" or "2d" into seconds."""
     try:
@@ -185,16 +193,21 @@ def _key(ctx: click.Context, param: click.Parameter, value: str) -> str:
 
 
 def change_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Adds --dry-run and --idempotency-key, which the command receives as `options`."""
+    """Adds --json, and --dry-run and --idempotency-key, which the command receives as `options`."""
 
     @option("--dry-run", field=ChangeRequest.dry_run, is_flag=True)
     @option("--idempotency-key", "key", field=ChangeRequest.idempotency_key, default="",
             metavar="KEY", callback=_key)  # fmt: skip
-    @wraps(command)
+    @wraps(json_option(command))
     def with_options(*args: object, dry_run: bool, key: str, **others: object) -> None:
         command(*args, options=RequestOptions(dry_run, key), **others)
 
     return with_options
+
+
+def job_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Adds `change_options` and --no-wait."""
+    return change_options(no_wait_option(command))
 
 
 def parse_roles(words: tuple[str, ...]) -> tuple[Role, ...]:

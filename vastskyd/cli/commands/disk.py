@@ -7,18 +7,11 @@ from vastskyd.cli.commands.disk_args import disks, nodes_and_paths
 from vastskyd.cli.completion import class_names, disk_names, disks_to_enrol, node_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_each, start_jobs
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    not_empty,
-    option,
-)
+from vastskyd.cli.options import RequestOptions, change_options, job_options, not_empty, option
 from vastskyd.cli.output.disk import short_name, show_disk
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import interactive, paint, say
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
@@ -41,8 +34,7 @@ def disk() -> None:
         shell_complete=node_names)  # fmt: skip
 @option("--match", field=requests.ListDisks.match, default="", metavar="TEXT")
 @option("--state", field=requests.ListDisks.state, default="", metavar="STATE")
-@watch_option
-@json_option
+@watch_options
 def list_(all_: bool, node: str, match: str, state: str, watch: bool, as_json: bool) -> None:
     """List enrolled disks.
 
@@ -93,8 +85,7 @@ def _is_in_use(view: views.DiskView) -> bool:
 @disk.command()
 @click.argument("words", nargs=-1, required=True, metavar="NODE PATH | [NODE:]PATH | ID",
                 callback=not_empty, shell_complete=disk_names)  # fmt: skip
-@watch_option
-@json_option
+@watch_options
 def show(words: tuple[str, ...], watch: bool, as_json: bool) -> None:
     """Show a disk's volumes and SMART health.
 
@@ -123,9 +114,7 @@ def show(words: tuple[str, ...], watch: bool, as_json: bool) -> None:
 @option("--wipe", field=requests.EnrolDisk.wipe, is_flag=True)
 @option("--ignore-smart", "failing", old_name="--failing", field=requests.EnrolDisk.failing,
         is_flag=True)  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def enrol(
     where: tuple[str, ...],
     wipe: bool,
@@ -164,9 +153,7 @@ def enrol(
 @disk.command()
 @click.argument("words", nargs=-1, required=True, metavar="NODE PATH | [NODE:]PATH... | ID...",
                 callback=not_empty, shell_complete=disk_names)  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def retire(words: tuple[str, ...], options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Move the data off disks and remove them from the cluster.
 
@@ -194,7 +181,6 @@ def retire(words: tuple[str, ...], options: RequestOptions, no_wait: bool, as_js
 @option("--reason", field=requests.FailDisk.reason, default="", metavar="TEXT")
 @option("--undo", field=requests.FailDisk.undo, is_flag=True)
 @change_options
-@json_option
 def fail(
     words: tuple[str, ...], reason: str, undo: bool, options: RequestOptions, as_json: bool
 ) -> None:
@@ -229,7 +215,6 @@ def fail(
 @option("--class", "disk_class", field=requests.SetDiskClass.disk_class, required=True,
         metavar="CLASS", shell_complete=class_names)  # fmt: skip
 @change_options
-@json_option
 def set_(words: tuple[str, ...], disk_class: str, options: RequestOptions, as_json: bool) -> None:
     """Change the class of disks.
 

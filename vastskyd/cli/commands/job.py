@@ -14,7 +14,7 @@ from vastskyd.cli.output.text import (
     paint,
     print_properties,
 )
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.ids import JobId
@@ -33,8 +33,7 @@ def job() -> None:
 
 @job.command("list")
 @option("--running", field=requests.ListJobs.running, is_flag=True)
-@watch_option
-@json_option
+@watch_options
 def list_(running: bool, watch: bool, as_json: bool) -> None:
     """List jobs and their progress.
 
@@ -116,7 +115,6 @@ def wait(job_id: str, as_json: bool) -> None:
 @job.command()
 @click.argument("job_id", metavar="ID", shell_complete=running_job_ids)
 @change_options
-@json_option
 def cancel(job_id: str, options: RequestOptions, as_json: bool) -> None:
     """Cancel a backup, creation, attach, scrub, retirement, rebalancing or change of class.
 

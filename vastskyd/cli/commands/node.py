@@ -15,8 +15,7 @@ from vastskyd.cli.options import (
     change_options,
     choice,
     duration_s,
-    json_option,
-    no_wait_option,
+    job_options,
     not_empty,
     option,
     parse_roles,
@@ -30,7 +29,7 @@ from vastskyd.cli.output.text import (
     say,
 )
 from vastskyd.cli.output.volume import health
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.backups import lost_head_note
 from vastskyd.model.cluster.records import Role
@@ -57,8 +56,7 @@ def node() -> None:
 
 
 @node.command("list")
-@watch_option
-@json_option
+@watch_options
 def list_(watch: bool, as_json: bool) -> None:
     """List all nodes and their states.
 
@@ -89,8 +87,7 @@ def _show(found: views.NodeList) -> None:
 
 @node.command()
 @click.argument("name", metavar="NODE", callback=not_empty, shell_complete=node_names)
-@watch_option
-@json_option
+@watch_options
 def show(name: str, watch: bool, as_json: bool) -> None:
     """Show a node with its disks and attached volumes.
 
@@ -169,7 +166,6 @@ def _show_one(
 @node.command()
 @click.argument("names", nargs=-1, required=True, metavar="NODE...", shell_complete=node_names)
 @change_options
-@json_option
 def remove(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None:
     """Remove nodes from the cluster.
 
@@ -204,9 +200,7 @@ def remove(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> No
         field=requests.MaintainNode.until_back, is_flag=True)  # fmt: skip
 @option("--evacuate", "empty", old_name="--empty", field=requests.MaintainNode.empty, is_flag=True)
 @option("--force", field=requests.MaintainNode.force, is_flag=True)
-@no_wait_option
-@change_options
-@json_option
+@job_options
 def maintain(
     name: str,
     for_s: float,
@@ -245,7 +239,6 @@ def maintain(
 @node.command()
 @click.argument("names", nargs=-1, required=True, metavar="NODE...", shell_complete=node_names)
 @change_options
-@json_option
 def resume(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None:
     """Take nodes out of maintenance.
 
@@ -263,7 +256,6 @@ def resume(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> No
 @node.command()
 @click.argument("names", nargs=-1, required=True, metavar="NODE...", shell_complete=node_names)
 @change_options
-@json_option
 def fail(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None:
     """Declare unreachable nodes lost, instead of waiting for them to return.
 
@@ -285,9 +277,7 @@ def fail(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None
 @click.argument("name", metavar="NODE", callback=not_empty, shell_complete=node_names)
 @option("--rack", field=requests.SetNode.rack, metavar="RACK")
 @option("--role", "roles", field=requests.SetNode.roles, multiple=True, type=choice(Role))
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def set_(
     name: str, rack: str | None, roles: tuple[str, ...], options: RequestOptions, **output: bool
 ) -> None:

@@ -18,17 +18,10 @@ from vastskyd.cli.commands.volume.delete import delete_all
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, print_accepted, start_jobs
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    not_empty,
-    yes_option,
-)
+from vastskyd.cli.options import RequestOptions, change_options, job_options, not_empty, yes_option
 from vastskyd.cli.output.text import format_time, print_json, require_terminal, say
 from vastskyd.cli.output.volume import print_snapshots
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError
 
@@ -48,9 +41,7 @@ def snapshot() -> None:
 @snapshot.command()
 @click.argument("names", nargs=-1, required=True, metavar="VOLUME[@SNAPSHOT]...",
                 callback=complete_name, shell_complete=volume_names)  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def create(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Create a snapshot of one or more volumes.
 
@@ -104,8 +95,7 @@ def create_all(
 @snapshot.command("list")
 @click.argument("volumes", nargs=-1, metavar="[VOLUME]...", callback=not_empty,
                 shell_complete=volume_names)  # fmt: skip
-@watch_option
-@json_option
+@watch_options
 def list_(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
     """List the snapshots of the given volumes, or of all volumes.
 
@@ -144,7 +134,6 @@ def _ask_snapshots(client: "Client", names: tuple[str, ...]) -> views.SnapshotLi
 @snapshots_argument
 @yes_option
 @change_options
-@json_option
 def delete(names: tuple[str, ...], yes: bool, options: RequestOptions, as_json: bool) -> None:
     """Delete snapshots.
 
@@ -163,7 +152,6 @@ def delete(names: tuple[str, ...], yes: bool, options: RequestOptions, as_json: 
 @snapshot_argument
 @yes_option
 @change_options
-@json_option
 def rollback(name: str, yes: bool, options: RequestOptions, as_json: bool) -> None:
     """Roll a volume back to a snapshot.
 

@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING
 import click
 
 from vastskyd.cli.connect import connect
-from vastskyd.cli.options import json_option, option
+from vastskyd.cli.options import option
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import cell, paint, print_json, print_list, print_properties, say
 from vastskyd.cli.output.volume import may_fail
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import UnreachableError, VastskyError
 from vastskyd.model.units import format_size
@@ -26,11 +26,10 @@ _COLUMNS = (
 
 
 @click.command()
-@watch_option
 @option("--local", is_flag=True, help="Show this host's state without contacting the manager.")
 @option("--check", is_flag=True, help="Exit like a monitoring plugin: 0 OK, 1 warning, 2 critical"
         " or unreachable, 3 unknown.")  # fmt: skip
-@json_option
+@watch_options
 def status(watch: bool, local: bool, check: bool, as_json: bool) -> None:
     """Show the cluster's health, problems and capacity.
 

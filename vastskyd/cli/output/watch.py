@@ -9,6 +9,7 @@ from typing import TypeVar
 
 import click
 
+from vastskyd.cli.options import json_option
 from vastskyd.cli.output.text import format_time, has_screen, plain, print_json, say
 from vastskyd.cli.output.wrap import terminal_size, width
 from vastskyd.model.errors import UnreachableError
@@ -19,7 +20,11 @@ INTERVAL_S = 2.0
 A = TypeVar("A", bound=Record)
 Print = Callable[[A], None]
 
-watch_option = click.option("--watch", is_flag=True, help="Refresh every two seconds until Ctrl-C.")
+
+def watch_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Adds --watch and --json, for `print_answer`."""
+    watch = click.option("--watch", is_flag=True, help="Refresh every two seconds until Ctrl-C.")
+    return watch(json_option(command))
 
 
 def print_answer(

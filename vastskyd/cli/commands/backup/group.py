@@ -22,22 +22,23 @@ from vastskyd.cli.commands.backup.extract import extract
 from vastskyd.cli.commands.backup.schedule import schedule
 from vastskyd.cli.commands.backup.target import ask_targets
 from vastskyd.cli.commands.backup.target import target as target_group
-from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, this_head
+from vastskyd.cli.commands.volume.arguments import (
+    ask_volume,
+    attach_option,
+    create_and_attach,
+)
 from vastskyd.cli.completion import backup_names, head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import (
     ask_job,
     check_request,
-    run_in_sequence,
-    start_job,
     start_jobs,
     wait_visibly,
 )
 from vastskyd.cli.options import (
     RequestOptions,
-    change_options,
+    job_options,
     json_option,
-    no_wait_option,
     not_empty,
     option,
     optional_duration_s,
@@ -46,19 +47,17 @@ from vastskyd.cli.options import (
 from vastskyd.cli.outcome import absent
 from vastskyd.cli.output.backup import print_backups, print_statuses, report_unreadable
 from vastskyd.cli.output.text import print_json, require_terminal, say
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import joined
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import COPIES_MAX
 from vastskyd.model.errors import NotFoundError
-from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
-_HERE = "."
 _STANDBY_EVERY_S = 300.0
 
 
@@ -81,9 +80,7 @@ backup.add_command(extract)
 @label_option
 @to_option
 @option("--full", field=requests.CreateBackup.full, is_flag=True)
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def create(
     volumes: tuple[str, ...],
     target: str | None,
@@ -165,8 +162,7 @@ def _ask_backups(client: "Client", volume: str, target: str) -> views.VolumeBack
 
 @backup.command()
 @volumes_argument(required=False)
-@watch_option
-@json_option
+@watch_options
 def status(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
     """Show the backup schedules and the last results, without contacting the targets.
 
@@ -210,9 +206,7 @@ def _ask_volumes(client: "Client", names: tuple[str, ...]) -> views.BackupOvervi
 @target_option("--from", "all that have backups of the volume")
 @option("--repair", field=requests.VerifyBackups.repair, is_flag=True)
 @option("--compare", field=requests.VerifyBackups.compare, is_flag=True)
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def verify(
     volumes: tuple[str, ...],
     target: str | None,
@@ -255,14 +249,11 @@ def verify(
         metavar="N", default_text="same as the original")  # fmt: skip
 @option("--head", field=requests.RestoreBackup.head, metavar="HEAD", callback=not_empty,
         shell_complete=head_names, default_text="any head")  # fmt: skip
-@option("--attach", metavar="[HEAD]", is_flag=False, flag_value=_HERE, callback=not_empty,
-        shell_complete=head_names, help="Attach the volume to HEAD, or to this host.")  # fmt: skip
+@attach_option
 @option("--standby", is_flag=True, help="Keep applying new backups until `volume promote`.")
 @option("--every", "every_s", field=requests.RestoreBackup.every_s, metavar="TIME",
         callback=optional_duration_s, default_text="5m")  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def restore(
     name: str,
     new: str,
@@ -301,22 +292,14 @@ def restore(
         head=head or "", every_s=(every_s or _STANDBY_EVERY_S) if standby else 0.0,
     )  # fmt: skip
     with connect() as client:
-        if attach := this_head(client) if attach == _HERE else attach:
-            check_head(client, attach, "")
-        if not attach or options.dry_run:
-            start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
-            return
-        then = options.apply(requests.AttachVolume(volume=new, head=NodeId(attach)), "attach")
-        run_in_sequence(client, (options.apply(request), then), as_json=as_json)
+        create_and_attach(client, request, attach, options, as_json=as_json, no_wait=no_wait)
 
 
 @backup.command()
 @volumes_argument()
 @option("--every", field=requests.UpdateStandby.every_s, metavar="TIME",
         callback=optional_duration_s)  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def update(
     volumes: tuple[str, ...],
     every: float | None,
@@ -344,9 +327,7 @@ def update(
                 shell_complete=backup_names)  # fmt: skip
 @from_option
 @yes_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def delete(
     names: tuple[str, ...],
     target: str | None,

@@ -16,13 +16,7 @@ from vastskyd.cli.commands.backup.arguments import (
 from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import print_accepted, send_settings
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    option,
-    optional_duration_s,
-)
+from vastskyd.cli.options import RequestOptions, change_options, option, optional_duration_s
 from vastskyd.cli.output.backup import KEEP_MEMBERS, describe_schedule
 from vastskyd.cli.output.text import format_time, print_json, say
 from vastskyd.model.api import requests, views
@@ -62,7 +56,6 @@ def _keep_options(command: F) -> F:
 @option("--off", is_flag=True,
         help="Remove the schedule, clear the last result and free the base snapshot.")  # fmt: skip
 @change_options
-@json_option
 def schedule(
     volumes: tuple[str, ...],
     labels: tuple[str, ...],

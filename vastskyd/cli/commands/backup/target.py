@@ -13,15 +13,14 @@ from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
-    json_option,
-    no_wait_option,
+    job_options,
     not_empty,
     option,
     yes_option,
 )
 from vastskyd.cli.output.backup import print_targets
 from vastskyd.cli.output.text import require_terminal, say
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.secrets import ask_secret, secret_from
 from vastskyd.model.api import requests, views
 
@@ -44,9 +43,7 @@ def target() -> None:
 @option("--head", field=requests.AddBackupTarget.head, metavar="HEAD", callback=not_empty,
         shell_complete=head_names, default_text="this host, or else any head")  # fmt: skip
 @option("--replace", field=requests.AddBackupTarget.replace, is_flag=True)
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def add(
     name: str,
     url: str,
@@ -121,8 +118,7 @@ def _show_password(password: str, *, err: bool) -> None:
 
 
 @target.command("list")
-@watch_option
-@json_option
+@watch_options
 def list_(watch: bool, as_json: bool) -> None:
     """List the backup targets, and the volumes that use them.
 
@@ -145,7 +141,6 @@ def ask_targets(client: "Client") -> views.BackupTargetList:
 @option("--force", field=requests.RemoveBackupTarget.force, is_flag=True)
 @yes_option
 @change_options
-@json_option
 def remove(name: str, force: bool, yes: bool, options: RequestOptions, as_json: bool) -> None:
     """Remove a backup target from the cluster, without deleting its backups.
 

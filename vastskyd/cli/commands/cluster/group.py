@@ -21,8 +21,8 @@ from vastskyd.cli.options import (
     change_options,
     choice,
     duration_s,
+    job_options,
     json_option,
-    no_wait_option,
     option,
     parse_roles,
     yes_option,
@@ -131,9 +131,7 @@ def init(
         field=requests.SetStorageTrust.trusted, default=None)  # fmt: skip
 @option("--manager", "managers", field=requests.SetManagers.managers, multiple=True,
         metavar="NODE", shell_complete=node_names)  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def set_(
     copies_apart: str | None,
     transport: str | None,
@@ -241,7 +239,6 @@ def token(roles: tuple[str, ...], valid_s: float, as_json: bool) -> None:
 @cluster.command("renew-ca")
 @yes_option
 @change_options
-@json_option
 def renew_ca(yes: bool, options: RequestOptions, as_json: bool) -> None:
     """Replace the cluster's certificate authority (CA), for example after a key leak.
 

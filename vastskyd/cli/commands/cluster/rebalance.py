@@ -4,15 +4,13 @@ import click
 
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job
-from vastskyd.cli.options import RequestOptions, change_options, json_option, no_wait_option
+from vastskyd.cli.options import RequestOptions, job_options
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
 
 
 @click.command()
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def rebalance(options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Move data from full disks to empty ones.
 

@@ -19,15 +19,7 @@ from vastskyd.cli.commands.objects.key import add_key, new_key_id, new_secret
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    not_empty,
-    option,
-    size_bytes,
-)
+from vastskyd.cli.options import RequestOptions, job_options, not_empty, option, optional_size_bytes
 from vastskyd.cli.output.objects import show_key_hint, show_started
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
@@ -59,26 +51,17 @@ def _store_options(command: Callable[..., None]) -> Callable[..., None]:
     return with_settings
 
 
-def _index_bytes(ctx: click.Context, param: click.Parameter, value: str | None) -> int:
-    """Returns 0, the request's default, only if the option is absent."""
-    found = 0 if value is None else size_bytes(ctx, param, (value,))
-    if value is not None and not found:
-        raise click.BadParameter("it must not be 0", ctx, param)
-    return found
-
-
 @click.command(cls=WithSize)
 @click.argument("name")
 @size_argument
 @_store_options
 @option("--index-size", field=requests.CreateStore.index_size_bytes, metavar="SIZE",
-        callback=_index_bytes, default_text="a fiftieth of the set, from 512M to 64G")  # fmt: skip
+        callback=optional_size_bytes,
+        default_text="a fiftieth of the set, from 512M to 64G")  # fmt: skip
 @copies_option
 @thin_option
 @_no_key_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def create(
     name: str,
     size: int,
@@ -129,9 +112,7 @@ def _numbered_volumes(ctx: click.Context, param: click.Parameter, incomplete: st
         metavar="ID=VOLUME", shell_complete=_numbered_volumes)  # fmt: skip
 @_store_options
 @_no_key_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def adopt(
     name: str,
     index_volume: str | None,

@@ -20,9 +20,8 @@ from vastskyd.cli.job_wait import check_request, start_job
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import (
     RequestOptions,
-    change_options,
+    job_options,
     json_option,
-    no_wait_option,
     not_empty,
     option,
     yes_option,
@@ -30,7 +29,7 @@ from vastskyd.cli.options import (
 from vastskyd.cli.output.objects import show_store, show_stores, show_versions
 from vastskyd.cli.output.objects_top import Rates
 from vastskyd.cli.output.text import print_json, require_terminal, say
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError
 
@@ -62,8 +61,7 @@ objects.commands = LazyCommands(
 
 
 @objects.command("list")
-@watch_option
-@json_option
+@watch_options
 def list_(watch: bool, as_json: bool) -> None:
     """List object stores.
 
@@ -82,8 +80,7 @@ def list_(watch: bool, as_json: bool) -> None:
 
 @objects.command()
 @store_argument
-@watch_option
-@json_option
+@watch_options
 def show(store: str, watch: bool, as_json: bool) -> None:
     """Show a store's settings, its index and its sets.
 
@@ -131,9 +128,7 @@ def ca(store: str, as_json: bool) -> None:
 
 @objects.command()
 @store_argument
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def reclaim(store: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Free the space of deleted objects now, instead of after an hour.
 
@@ -163,9 +158,7 @@ def reclaim(store: str, options: RequestOptions, no_wait: bool, as_json: bool) -
 @option("--locations", field=requests.SetStore.locations, type=LOCATIONS, metavar="N")
 @option("--index", field=requests.SetStore.index_url, metavar="URL")
 @index_password_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def change(
     store: str,
     address: str | None,
@@ -214,9 +207,7 @@ def change(
 @store_argument
 @option("--keep-volumes", field=requests.DeleteStore.keep_volumes, is_flag=True)
 @yes_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def delete(
     store: str, keep_volumes: bool, yes: bool, options: RequestOptions, no_wait: bool, as_json: bool
 ) -> None:

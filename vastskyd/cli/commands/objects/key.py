@@ -11,17 +11,10 @@ from vastskyd.cli.commands.objects.common import ask_store, change_store, store_
 from vastskyd.cli.completion import store_key_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    not_empty,
-    option,
-)
+from vastskyd.cli.options import RequestOptions, job_options, json_option, not_empty, option
 from vastskyd.cli.output.objects import note_outage, show_access, show_keys
 from vastskyd.cli.output.text import print_json, say
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.secrets import CommandWithSecret, file_option, secret_from
 from vastskyd.model.api import requests, views
 
@@ -36,8 +29,7 @@ def key() -> None:
 
 @key.command("list")
 @store_argument
-@watch_option
-@json_option
+@watch_options
 def list_(store: str, watch: bool, as_json: bool) -> None:
     """List a store's access keys, without their secrets.
 
@@ -144,9 +136,7 @@ def add_key(
 @key.command()
 @store_argument
 @click.argument("name", callback=not_empty, shell_complete=store_key_names)
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def remove(store: str, name: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Remove an access key, given by name or id.
 

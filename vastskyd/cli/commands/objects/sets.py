@@ -17,14 +17,7 @@ from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.completion import store_set_ids
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, start_job
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    option,
-    yes_option,
-)
+from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
 from vastskyd.cli.output.objects import show_parts
 from vastskyd.cli.output.text import print_json, require_terminal
 from vastskyd.model.api import requests, views
@@ -69,9 +62,7 @@ sets.name = "set"
 @head_options
 @copies_option
 @thin_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def add(
     store: str,
     size: int,
@@ -107,9 +98,7 @@ def add(
 @store_argument
 @_set_argument
 @click.argument("weight", type=_WEIGHT)
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def weight(
     store: str, set_id: int, weight: int, options: RequestOptions, no_wait: bool, as_json: bool
 ) -> None:
@@ -142,9 +131,7 @@ def _report(client: "Client", store: views.StoreView | None, *, as_json: bool) -
 @_set_argument
 @option("--force", field=requests.RemoveStoreSet.force, is_flag=True)
 @yes_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def remove(
     store: str,
     set_id: int,

@@ -6,14 +6,7 @@ import click
 
 from vastskyd.cli.commands.objects.common import change_store, store_argument
 from vastskyd.cli.connect import connect
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    not_empty,
-    option,
-)
+from vastskyd.cli.options import RequestOptions, job_options, not_empty, option
 from vastskyd.cli.output.objects import spread_properties
 from vastskyd.cli.output.text import print_json, print_properties, say
 from vastskyd.model.api import requests
@@ -44,9 +37,7 @@ def _time_s(ctx: click.Context, param: click.Parameter, text: str | None) -> flo
 @option("--at-time", field=requests.SetStoreSpread.at_time_s, metavar="DATE", callback=_time_s)
 @option("--at-name", field=requests.SetStoreSpread.at_name, metavar="NAME", callback=not_empty)
 @option("--off", is_flag=True, help="Turn the API off. The bucket stays.")
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def spread(
     store: str,
     bucket: str | None,

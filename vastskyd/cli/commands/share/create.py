@@ -12,16 +12,7 @@ from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.completion import class_names, head_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.options import (
-    NETWORK,
-    RequestOptions,
-    change_options,
-    choice,
-    json_option,
-    no_wait_option,
-    not_empty,
-    option,
-)
+from vastskyd.cli.options import NETWORK, RequestOptions, choice, job_options, not_empty, option
 from vastskyd.cli.output.share import show_started
 from vastskyd.cli.output.text import print_json
 from vastskyd.model.api import requests, views
@@ -74,9 +65,7 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
 @option("--label", "labels", field=requests.CreateVolume.labels, multiple=True, metavar="LABEL")
 @option("--thin", field=requests.CreateShare.thin, is_flag=True)
 @option("--encrypt", field=requests.CreateShare.encrypt, is_flag=True)
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def create(
     name: str,
     size: int,
@@ -117,9 +106,7 @@ def create(
 @click.command()
 @name_argument
 @_share_options
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def adopt(
     name: str, settings: dict[str, Any], options: RequestOptions, no_wait: bool, as_json: bool
 ) -> None:

@@ -17,19 +17,10 @@ from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.lazy_commands import LazyCommands
-from vastskyd.cli.options import (
-    NETWORK,
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    not_empty,
-    option,
-    yes_option,
-)
+from vastskyd.cli.options import NETWORK, RequestOptions, job_options, not_empty, option, yes_option
 from vastskyd.cli.output.share import show_share, show_shares
 from vastskyd.cli.output.text import print_json, require_terminal
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 
 if TYPE_CHECKING:
@@ -51,8 +42,7 @@ share.commands = LazyCommands(
 
 
 @share.command("list")
-@watch_option
-@json_option
+@watch_options
 def list_(watch: bool, as_json: bool) -> None:
     """List shares.
 
@@ -71,8 +61,7 @@ def list_(watch: bool, as_json: bool) -> None:
 
 @share.command()
 @share_argument
-@watch_option
-@json_option
+@watch_options
 def show(name: str, watch: bool, as_json: bool) -> None:
     """Show a share's settings, and the commands that mount it.
 
@@ -102,9 +91,7 @@ def show(name: str, watch: bool, as_json: bool) -> None:
 @option("--standby", field=requests.SetShare.standby, multiple=True, metavar="HEAD",
         shell_complete=head_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Do not fail over.")
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def set_(
     name: str,
     nfs: tuple[views.NfsAccess, ...],
@@ -160,9 +147,7 @@ def set_(
 @option("--keep-volume", is_flag=True,
         help="Remove only the share and its users. The volume stays, with its data.")  # fmt: skip
 @yes_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def delete(
     name: str, keep_volume: bool, yes: bool, options: RequestOptions, no_wait: bool, as_json: bool
 ) -> None:

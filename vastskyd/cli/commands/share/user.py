@@ -11,7 +11,7 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request
 from vastskyd.cli.options import (
     RequestOptions,
-    change_options,
+    job_options,
     json_option,
     no_wait_option,
     not_empty,
@@ -19,7 +19,7 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.output.share import show_users
 from vastskyd.cli.output.text import print_json, say
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.secrets import CommandWithSecret, password_file_option, secret_from
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.shares import UID_MAX
@@ -40,8 +40,7 @@ def user() -> None:
 
 @user.command("list")
 @_share_argument
-@watch_option
-@json_option
+@watch_options
 def list_(share: str, watch: bool, as_json: bool) -> None:
     """List a share's users.
 
@@ -126,9 +125,7 @@ def password(
 @user.command()
 @_share_argument
 @_user_argument
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def remove(share: str, name: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Remove a user from a share.
 

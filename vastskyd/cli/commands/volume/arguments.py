@@ -12,8 +12,8 @@ from vastskyd.cli.completion import (
     volume_and_snapshot_names,
     volume_names,
 )
-from vastskyd.cli.job_wait import run_in_sequence
-from vastskyd.cli.options import not_empty, option
+from vastskyd.cli.job_wait import run_in_sequence, start_job
+from vastskyd.cli.options import RequestOptions, not_empty, option
 from vastskyd.cli.outcome import outcome
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.keys import load_hint
@@ -125,6 +125,30 @@ def or_attach(client: "Client", name: str, head: str | None, *, as_json: bool) -
             request = requests.AttachVolume(volume=name, head=NodeId(head))
             run_in_sequence(client, [request], as_json=as_json)
         raise
+
+
+def create_and_attach(
+    client: "Client",
+    request: requests.CreateVolume | requests.RestoreBackup,
+    attach: str | None,
+    options: RequestOptions,
+    *,
+    as_json: bool,
+    no_wait: bool,
+) -> None:
+    """Runs the job that creates a volume, and attaches that as `attach_option` asks."""
+    head = this_head(client) if attach == HERE else NodeId(attach or "")
+    if head and getattr(request, "encrypt", False):
+        status = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus)
+        check_head(client, head, status.key_id)
+    elif head:
+        check_head(client, head, "")
+    if not head or options.dry_run:
+        start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+        return
+    then = options.apply(requests.AttachVolume(volume=request.name, head=head), "attach")
+    with or_attach(client, request.name, head, as_json=as_json):
+        run_in_sequence(client, (options.apply(request), then), as_json=as_json)
 
 
 def this_head(client: "Client") -> NodeId:

@@ -22,11 +22,10 @@ from vastskyd.cli.job_wait import job_error, report_end, start_job, wait_visibly
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
-    json_option,
-    no_wait_option,
+    job_options,
     not_empty,
     option,
-    size_bytes,
+    optional_size_bytes,
 )
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
@@ -41,21 +40,13 @@ if TYPE_CHECKING:
 OBSTACLE_S = 60.0  # long enough for a failover of the source
 
 
-def _size(ctx: click.Context, param: click.Parameter, value: str | None) -> int:
-    if value is None:
-        return 0
-    if not (found := size_bytes(ctx, param, (value,))):
-        raise click.BadParameter("it must not be 0", ctx, param)
-    return found
-
-
 @click.command()
 @any_name_argument
 @click.argument("new", callback=not_empty)
 @option("--copies", field=requests.CloneVolume.copies, type=click.IntRange(1, COPIES_MAX),
         metavar="N", default_text="same as the source")  # fmt: skip
-@option("--size", field=requests.CloneVolume.size_bytes, metavar="SIZE", callback=_size,
-        default_text="same as the source")  # fmt: skip
+@option("--size", field=requests.CloneVolume.size_bytes, metavar="SIZE",
+        callback=optional_size_bytes, default_text="same as the source")  # fmt: skip
 @option("--for-guest", field=requests.CloneVolume.for_guest, is_flag=True)
 @option("--label", "labels", field=requests.CloneVolume.labels, multiple=True, metavar="LABEL")
 @option("--shared/--no-shared", field=requests.CloneVolume.shared, default=None)
@@ -68,7 +59,6 @@ def _size(ctx: click.Context, param: click.Parameter, value: str | None) -> int:
 @option("--no-wait", is_flag=True,
         help="Return at once. The clone may then include later writes to its source.")  # fmt: skip
 @change_options
-@json_option
 def clone(
     name: str,
     new: str,
@@ -154,9 +144,7 @@ def clone(
 @click.command()
 @name_argument
 @option("--wait", is_flag=True, help="Wait until the background copy has finished.")
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def compact(name: str, wait: bool, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Return a volume's unused space to the cluster.
 

@@ -14,14 +14,7 @@ from vastskyd.cli.commands.volume.arguments import (
 )
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, start_jobs
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    option,
-    yes_option,
-)
+from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
 from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests
@@ -34,9 +27,7 @@ if TYPE_CHECKING:
 @any_names_argument
 @option("--when-unused", field=requests.DeleteVolume.when_unused, is_flag=True)
 @yes_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def delete(names: tuple[str, ...], options: RequestOptions, **flags: bool) -> None:
     """Delete volumes, including their data and snapshots.
 

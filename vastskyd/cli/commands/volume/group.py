@@ -12,10 +12,9 @@ from vastskyd.cli.commands.volume.arguments import (
     ask_snapshot,
     ask_volume,
     attach_option,
-    check_head,
+    create_and_attach,
     name_argument,
     names_argument,
-    or_attach,
     split_name,
     this_head,
 )
@@ -24,17 +23,15 @@ from vastskyd.cli.completion import class_names, head_names, node_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import (
     check_request,
-    run_in_sequence,
     start_job,
     start_jobs,
 )
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import (
     RequestOptions,
-    change_options,
     choice,
+    job_options,
     json_option,
-    no_wait_option,
     not_empty,
     option,
     size_bytes,
@@ -52,7 +49,7 @@ from vastskyd.cli.output.volume import (
     show_snapshot,
     show_volume,
 )
-from vastskyd.cli.output.watch import print_answer, watch_option
+from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import CacheMode, Transport
 from vastskyd.model.ids import NodeId
@@ -113,8 +110,7 @@ volume.commands = LazyCommands(
 @option("--attached", field=requests.ListVolumes.attached, is_flag=True)
 @option("--detached", field=requests.ListVolumes.detached, is_flag=True)
 @option("--label", "labels", field=requests.ListVolumes.labels, multiple=True, metavar="LABEL")
-@watch_option
-@json_option
+@watch_options
 def list_(
     match: str,
     head: str,
@@ -168,8 +164,7 @@ def _row(view: views.VolumeView) -> tuple[str, ...]:
 
 @volume.command()
 @any_name_argument
-@watch_option
-@json_option
+@watch_options
 def show(name: str, watch: bool, as_json: bool) -> None:
     """Show the details of a volume or snapshot.
 
@@ -238,9 +233,7 @@ class WithSize(click.Command):
 @option("--shared", field=requests.CreateVolume.shared, is_flag=True)
 @option("--encrypt", field=requests.CreateVolume.encrypt, is_flag=True)
 @attach_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def create(
     name: str,
     size: int,
@@ -290,16 +283,7 @@ def create(
         **shape,
     )
     with connect() as client:
-        head = this_head(client) if attach == HERE else NodeId(attach or "")
-        if head and (request.encrypt or attach != HERE):
-            status = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus)
-            check_head(client, head, status.key_id if request.encrypt else "")
-        if not attach or options.dry_run:
-            start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
-            return
-        then = options.apply(requests.AttachVolume(volume=name, head=head), "attach")
-        with or_attach(client, name, head, as_json=as_json):
-            run_in_sequence(client, (options.apply(request), then), as_json=as_json)
+        create_and_attach(client, request, attach, options, as_json=as_json, no_wait=no_wait)
 
 
 @volume.command(cls=WithSize)
@@ -341,9 +325,7 @@ def explain(size: int, shape: Shape, disk_class: str, as_json: bool) -> None:
 @click.argument("head", required=False, callback=not_empty, shell_complete=head_names)
 @option("--force", field=requests.AttachVolume.force, is_flag=True)
 @option("--also", field=requests.AttachVolume.also, is_flag=True)
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def attach(
     name: str,
     head: str | None,
@@ -391,9 +373,7 @@ def attach(
 @name_argument
 @click.argument("head", required=False, default="", shell_complete=head_names)
 @yes_option
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def failover(
     name: str, head: str, yes: bool, options: RequestOptions, no_wait: bool, as_json: bool
 ) -> None:
@@ -437,9 +417,7 @@ def _confirm_fencing(client: "Client", request: requests.FailoverVolume) -> None
 @option(
     "--keep", field=requests.ScrubVolume.keep, default="", metavar="NODE", shell_complete=node_names
 )
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def scrub(
     names: tuple[str, ...],
     rewrite_parity: bool,
@@ -479,9 +457,7 @@ def scrub(
 @any_names_argument
 @option("--from", "head", field=requests.DetachVolume.head, metavar="NODE", callback=not_empty,
         shell_complete=head_names)  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def detach(
     names: tuple[str, ...], head: str | None, options: RequestOptions, no_wait: bool, as_json: bool
 ) -> None:

@@ -6,15 +6,7 @@ from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    not_empty,
-    option,
-    size_bytes,
-)
+from vastskyd.cli.options import RequestOptions, job_options, not_empty, option, size_bytes
 from vastskyd.cli.output.text import say
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.api import requests
@@ -35,9 +27,7 @@ def _size(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) ->
 @option("--fs", "with_fs", is_flag=True,
         help="Also grow the file system (ext4, xfs or btrfs), which must be mounted on this host."
         " Without SIZE, grow only the file system.")  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def grow(
     name: str,
     size: tuple[bool, int],

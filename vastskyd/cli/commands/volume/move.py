@@ -6,13 +6,7 @@ from vastskyd.cli.commands.volume.arguments import name_argument
 from vastskyd.cli.completion import head_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job
-from vastskyd.cli.options import (
-    RequestOptions,
-    change_options,
-    json_option,
-    no_wait_option,
-    not_empty,
-)
+from vastskyd.cli.options import RequestOptions, job_options, not_empty
 from vastskyd.model.api import requests
 from vastskyd.model.ids import NodeId
 
@@ -20,9 +14,7 @@ from vastskyd.model.ids import NodeId
 @click.command()
 @name_argument
 @click.argument("head", callback=not_empty, shell_complete=head_names)
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def move(name: str, head: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Make HEAD the head of a shared volume.
 

@@ -5,16 +5,14 @@ import click
 from vastskyd.cli.commands.volume.arguments import names_argument
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_jobs
-from vastskyd.cli.options import RequestOptions, change_options, json_option, no_wait_option, option
+from vastskyd.cli.options import RequestOptions, job_options, option
 from vastskyd.model.api import requests
 
 
 @click.command()
 @names_argument
 @option("--force", field=requests.PromoteVolume.force, is_flag=True)
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def promote(
     names: tuple[str, ...], force: bool, options: RequestOptions, no_wait: bool, as_json: bool
 ) -> None:

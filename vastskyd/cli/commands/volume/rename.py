@@ -10,7 +10,7 @@ from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_settings
-from vastskyd.cli.options import RequestOptions, change_options, json_option, not_empty
+from vastskyd.cli.options import RequestOptions, change_options, not_empty
 from vastskyd.cli.output.text import say
 from vastskyd.cli.simulation import is_simulated
 from vastskyd.model.api import requests
@@ -25,7 +25,6 @@ _PAUSE_S = 0.05
 @click.argument("name", callback=not_empty, shell_complete=volume_names)
 @click.argument("new", callback=not_empty)
 @change_options
-@json_option
 def rename(name: str, new: str, options: RequestOptions, as_json: bool) -> None:
     """Rename a volume online.
 

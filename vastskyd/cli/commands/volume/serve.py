@@ -8,7 +8,7 @@ import click
 from vastskyd.cli.completion import unit_names, volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_now, print_accepted
-from vastskyd.cli.options import RequestOptions, change_options, json_option, not_empty, option
+from vastskyd.cli.options import RequestOptions, change_options, not_empty, option
 from vastskyd.cli.output.text import print_json, print_properties, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import ServiceState
@@ -37,7 +37,6 @@ _PAUSE_S = 0.25
 @option("--no-wait", is_flag=True, help="With --mount, do not wait until the services run.")
 @option("--stop", is_flag=True, help="Stop serving the volume, disconnecting any clients.")
 @change_options
-@json_option
 def serve(
     name: str,
     initiators: tuple[str, ...],

@@ -11,10 +11,8 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_settings, send_settings, start_job
 from vastskyd.cli.options import (
     RequestOptions,
-    change_options,
     choice,
-    json_option,
-    no_wait_option,
+    job_options,
     not_empty,
     option,
     optional_duration_s,
@@ -57,9 +55,7 @@ _KEEP = 24
 @option("--keep", field=requests.SetSnapshotSchedule.keep, metavar="N",
         type=click.IntRange(1, SNAPSHOTS_MAX // 2),
         default_text=f"unchanged, initially {_KEEP}")  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def set_(
     name: str,
     standby: tuple[str, ...],

@@ -6,7 +6,7 @@ import click
 from vastskyd.cli.commands import snapshot as commands
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.options import RequestOptions, change_options, json_option, no_wait_option
+from vastskyd.cli.options import RequestOptions, job_options
 from vastskyd.model.errors import NotFoundError
 
 
@@ -36,9 +36,7 @@ def _names(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) -
 @click.command()
 @click.argument("names", nargs=-1, required=True, callback=_names, shell_complete=volume_names,
                 metavar="VOLUME [SNAPSHOT] | VOLUME@SNAPSHOT...")  # fmt: skip
-@change_options
-@no_wait_option
-@json_option
+@job_options
 def snapshot(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Create a snapshot, like `snapshot create`.
 
