@@ -72,10 +72,10 @@ MUTANTS = (
     ),
     _shared(
         "write-back",
-        "a shared volume uses write-back caching",
+        "a volume stays write-back for its second user",
         "vastskyd/manager/state/caches.py",
-        ("    if volume.shared:\n", "    if False:\n"),
-        f"{_PLAIN}shared_volume_is_neither_served_nor_cached",
+        (" or use_obstacle(volume))", ")"),
+        f"{_PLAIN}volume_with_two_users_is_neither_served_nor_cached",
     ),
     _shared(
         "move-with-full-pool",
