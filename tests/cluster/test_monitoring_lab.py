@@ -32,7 +32,7 @@ def test_notification_share_usage_and_report(cluster: Cluster) -> None:
 
     eventually("the unit has started", lambda: output("cat /var/lib/vastsky-notify/cursor"), 60)
     cluster.ctl("volume create other 16M", 120)
-    cluster.ctl(f"volume attach other {HEAD} --force --yes", 120)
+    cluster.ctl(f"volume attach other {HEAD} --force", 120)
 
     def matches_df() -> bool:
         share = json.loads(output("vastskyctl share show docs --json"))

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.contract.exports_world import qemu_world
-from tests.contract.nbd_fixtures import until_dead
+from tests.contract.nbd_fixtures import alive, until_dead
 from tests.contract.world import World
 from tests.transports.holding_disk import SIZE_BYTES, HoldingDisk
 from tests.transports.socket_fixtures import over_socket
@@ -135,6 +135,8 @@ async def test_connection_outlasts_held_writes_only_with_a_short_queue(world, is
             waiting = [asyncio.wrap_future(each) for each in writes]
             await asyncio.wait(waiting, timeout=8 * initiator.TCP_USER_TIMEOUT_MS / 1000)
             disk.go_on()
+            if not await alive(world, device):  # nothing else ends requests without a timeout
+                await world.kernel.initiator.disconnect(device)
             results = await asyncio.gather(*waiting, return_exceptions=True)
         assert any(isinstance(each, OSError) for each in results) != is_bounded
         await world.kernel.initiator.disconnect(device)
