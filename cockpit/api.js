@@ -96,7 +96,7 @@ const coarseCounts = reply => ({
  * unhealthy volumes come first. `counts` is undefined if vastskyd cannot filter, and `sorted` is
  * false if the manager cannot sort. */
 export async function volumes({ match, head, show, sort, order, after } = {}) {
-    const filter = compact({ match, head });
+    const filter = compact({ match: match?.trim(), head });
     const options = compact({ limit: VOLUMES_PER_PAGE, after });
     const optional = compact({
         brief: true, ...filter,
@@ -126,8 +126,8 @@ export async function statistics(volumeId) {
     return sample;
 }
 
-export async function disks({ node, state, after, limit = ROWS_PER_PAGE } = {}) {
-    const [[found, next]] = await query("ListDisks", compact({ limit, node, after }), compact({ state }));
+export async function disks({ node, state, match, after, limit = ROWS_PER_PAGE } = {}) {
+    const [[found, next]] = await query("ListDisks", compact({ limit, node, after }), compact({ state, match }));
     return { disks: found.filter(disk => !state || disk.state === state), next };
 }
 
@@ -207,6 +207,12 @@ export async function volumesWithBackups(after = "") {
 export async function backups({ target, volume, after }) {
     const [[page]] = await query("ListBackups", compact({ limit: ROWS_PER_PAGE, target, volume, after }));
     return page;
+}
+
+/** Returns running and finished jobs, oldest first. */
+export async function allJobs(after = "") {
+    const [[found, next]] = await query("ListJobs", compact({ after }));
+    return next ? [...found, ...await allJobs(next)] : found;
 }
 
 export async function runningJobs() {

@@ -2,6 +2,7 @@
 
 import * as api from "./api.js";
 import { reload } from "./backup_listing.js";
+import * as targetDialogs from "./backup_target_dialogs.js";
 import { ApiError, ROOT, objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
@@ -9,13 +10,14 @@ import { exactDuration, format, number, size, timestamp } from "./format.js";
 import { dryRun, execute } from "./jobs.js";
 import { copiesField } from "./layouts.js";
 import { INTERVALS, intervalLabel } from "./snapshot_dialogs.js";
+import { timeOfDay } from "./spellings.js";
 import { NAME, nameError, volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
 const DAY_S = 86400;
 const COUNT = /^\d{0,4}$/;
-const TIME = /^([01]?\d|2[0-3]):[0-5]\d(:00)?$/;
+const TIME = /^([A-Z][a-z]{2} )?([01]\d|2[0-3]):[0-5]\d$/;
 const WEEKDAYS = {
     Mon: _("Monday"), Tue: _("Tuesday"), Wed: _("Wednesday"), Thu: _("Thursday"), Fri: _("Friday"), Sat: _("Saturday"),
     Sun: _("Sunday"),
@@ -44,11 +46,19 @@ const openListDialog = spec => openDialog({
     ...spec, submit: (values, key) => execute(spec.request(values), key, spec.success(values)).finally(reload),
 });
 
+/** Asks for a target if there is none. If the user cancels, the promise stays pending. */
+async function requireTargets() {
+    for (;;) {
+        const { targets } = await api.backupTargets();
+        if (targets?.length)
+            return targets;
+        await new Promise(resolve => targetDialogs.add(null, resolve));
+    }
+}
+
 /** Returns the initial values and the fields that select a volume and a target, unless they are given. */
 async function selection(volume, target) {
-    const { targets } = await api.backupTargets();
-    if (!targets?.length)
-        throw new ApiError("NotFound", _("There is no backup target."), _("Add one on the Backups page."));
+    const targets = await requireTargets();
     const names = targets.map(each => each.name);
     const usual = volume?.backups.find(each => each.failures) ?? volume?.backups[0];
     return {
@@ -158,13 +168,13 @@ async function requireNoSchedule({ volume, target }) {
 }
 
 const isOff = ({ every }) => every === "0";
-const hasWeekday = ({ every, at }) => at !== "" && Number(every) % (7 * DAY_S) === 0;
+const hasWeekday = ({ every, at }) => /^\d/.test(at) && Number(every) % (7 * DAY_S) === 0;
 const isTime = ({ at }) => !at || TIME.test(at);
 const areCounts = values => Object.keys(KEEP).every(name => COUNT.test(values[name]));
 
 const scheduleFields = (values, zone) => [
     {
-        name: "at", label: format(_("Time of day ($0)"), zone), help: _("Leave it empty to start now."),
+        name: "at", label: format(_("Time of day ($0)"), zone), normalize: timeOfDay, help: _("Leave it empty to start now."),
         error: !isTime(values) && _("Enter a time such as 02:00."),
     },
     hasWeekday(values) &&

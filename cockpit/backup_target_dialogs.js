@@ -67,8 +67,9 @@ function newPassword() {
     return letters.join("").match(/.{5}/g).join("-");
 }
 
-/** With an `existing` target, the dialog replaces its URL and credentials. */
-export function add(existing = null) {
+/** With an `existing` target, the dialog replaces its URL and credentials. `onDone` continues a
+ * task that needs a target. */
+export function add(existing = null, onDone = null) {
     const generated = newPassword();
     const type = typeOf(existing?.url ?? "");
     const empty = [...TYPES.values()].flatMap(each => each.credentials).map(({ name }) => [name, ""]);
@@ -79,7 +80,11 @@ export function add(existing = null) {
             ...Object.fromEntries(empty), name: existing?.name ?? "", type, location: existing?.url.slice(type.length) ?? "",
             source: existing ? "enter" : "generate", password: "", repeated: "", stored: false,
         },
-        intro: () => existing && h("p", null, _("Enter all credentials again. They replace the old ones once they work.")),
+        intro: () => [
+            existing && h("p", null, _("Enter all credentials again. They replace the old ones once they work.")),
+            onDone && h("p", null, _("There is no backup target."), " ", _("Add one first.")),
+        ],
+        onDone,
         fields: values => [
             !existing && { name: "name", label: _("Name"), error: nameError(values.name) },
             { name: "type", label: _("Type"), kind: "select", options: [...TYPES].map(([prefix, { title }]) => [prefix, title]) },

@@ -6,6 +6,7 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, repeatOption, splitList } from "./format.js";
 import { notifySuccess } from "./notifications.js";
+import { joinToken } from "./spellings.js";
 import { refresh } from "./store.js";
 
 const _ = cockpit.gettext;
@@ -54,7 +55,7 @@ export function join() {
         values: { token: "", addresses: "" },
         intro: () => h("p", null, _("To get a token, open Hosts on a member of the cluster and choose Add a host.")),
         fields: () => [
-            { name: "token", label: _("Token"), kind: "secret" },
+            { name: "token", label: _("Token"), kind: "secret", normalize: joinToken },
             {
                 name: "addresses", label: _("Addresses of this host"),
                 help: _("One for each data network, in the cluster's order. Defaults to the configured addresses."),

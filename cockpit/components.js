@@ -3,6 +3,7 @@
 import { compact } from "./api.js";
 import { h } from "./dom.js";
 import { format, timeAgo, timestamp } from "./format.js";
+import { notifySuccess } from "./notifications.js";
 
 const _ = cockpit.gettext;
 
@@ -57,11 +58,37 @@ export const code = text => h("code", null, text.split(" ").map((word, index) =>
 // Only fixed nouns are capitalised, because a message may begin with a user's name for something.
 const FIRST_NOUN = /^(node|host|volume|disk|snapshot|segment|share|backup|object|set|the|a|no) /;
 
-/** A message of vastskyd, with `commands` set as code. The page calls a node a host. */
-export function message(text) {
-    const sentence = text.replace(FIRST_NOUN, word => word === "node " ? "Host " : word[0].toUpperCase() + word.slice(1));
-    return sentence.split("`").map((part, index) => index % 2 ? code(part) : part);
+const TERMS = {
+    head: _("The host that a volume is attached to"),
+    leg: _("One copy on one disk; with parity, one part of the data"),
+    segment: _("A part of a volume that is placed separately"),
+};
+// After these nouns, the word is a user's name for something.
+const NODE = /(^|\b(?:volume|share|store|host|target|node) |[ (])node(?=s?(?:[ ,;)]|$))/g;
+const TERM = /( )((?:head|leg|segment)s?)(?=[ ,;:)]|$)/;
+
+/** Uses the page's word for a node, and explains the terms that its labels avoid. */
+const plainWords = text => text
+    .replace(NODE, (all, before) => before.length > 1 ? all : `${before}host`)
+    .replace(/\b(its|last) head\b/g, "$1 host")
+    .split(TERM).map((part, index) => index % 3 === 2 ? h("abbr", { title: TERMS[part.replace(/s$/, "")] }, part) : part);
+
+/** A message of vastskyd, with `commands` set as code. Most volumes have only segment 0. */
+export function message(original) {
+    const text = /segment [1-9]/.test(original) ? original : original.replace(/(^|: )segment 0: /, "$1");
+    const parts = text.split("`").flatMap((part, index) => index % 2 ? code(part) : plainWords(part));
+    return FIRST_NOUN.test(text) ? [parts[0][0].toUpperCase() + parts[0].slice(1), ...parts.slice(1)] : parts;
 }
+
+/** A command with a button that copies it. navigator.clipboard would need HTTPS. */
+export const copyable = (text, name) => h("span", { class: "actions" }, code(text), rowButton(_("Copy"), name, ({ target }) => {
+    getSelection().selectAllChildren(target.previousSibling);
+    if (document.execCommand("copy"))
+        notifySuccess(_("Copied"));
+}));
+
+/** Hides what is rarely needed until the user expands it. */
+export const more = (title, ...children) => h("details", { class: "more", key: title }, h("summary", null, title), children);
 
 /** Secondary text beside a value. */
 export const note = (...children) => h("span", { class: "note" }, children);

@@ -3,8 +3,8 @@
 import { button, code, icon, link, message } from "./components.js";
 import { h, render } from "./dom.js";
 import { commandLine } from "./format.js";
-import { dryRun, execute } from "./jobs.js";
-import { notifyError } from "./notifications.js";
+import { dryRun, execute, isRefusal } from "./jobs.js";
+import { dismissTransient, notifyError } from "./notifications.js";
 
 const _ = cockpit.gettext;
 
@@ -24,21 +24,24 @@ const RECHECK_BACKOFF = 5;
  *   request()          the D-Bus call (see jobs.js), which is checked by a dry run
  *   success()          the notification for that call
  *   goTo()             the path of the page to open afterwards
+ *   onDone()           runs when the call and its job have succeeded, which may be much later
  *   check()            replaces the dry run. It returns content to show, or throws
  *   submit(_, key)     replaces the call. `key` is the idempotency key. Returned content is shown
  */
 export function openDialog(spec) {
+    dismissTransient();
     new Dialog(spec).open();
 }
 
 /** Wraps a click handler that queries the cluster before it opens a dialog. */
 export const withErrorReport = open => () => Promise.resolve(open()).catch(
-    error => notifyError(_("The dialog could not be opened"), error));
+    error => notifyError(_("The dialog could not be opened"), error, { transient: true }));
 
 class Dialog {
     constructor(spec) {
         this.spec = spec;
         this.values = { ...spec.values };
+        this.typed = {}; // the contents of text fields, before `normalize`
         this.key = newIdempotencyKey();
         this.busy = false;
         this.checked = {}; // `content` or `error`
@@ -74,8 +77,10 @@ class Dialog {
         return Boolean(this.spec.valid?.(this.values) ?? true);
     }
 
-    change(values) {
+    change(values, typed = values) {
         Object.assign(this.values, values);
+        Object.assign(this.typed, typed);
+        this.checked.isRefused = false;
         this.submitError = null;
         this.key = newIdempotencyKey();
         this.scheduleCheck(DEBOUNCE_MS);
@@ -104,7 +109,7 @@ class Dialog {
             else if (this.isValid())
                 await dryRun(spec.request(values));
         } catch (error) {
-            checked.error = error;
+            Object.assign(checked, { error, isRefused: isRefusal(error) });
         }
         if (number !== this.checkNumber)
             return;
@@ -130,7 +135,7 @@ class Dialog {
         try {
             this.result = await (spec.submit
                 ? spec.submit(values, this.key)
-                : execute(spec.request(values), this.key, spec.success(values)));
+                : execute(spec.request(values), this.key, spec.success(values), () => spec.onDone?.(values)));
             if (element.open && spec.goTo)
                 cockpit.location.go(spec.goTo(values));
             if (!this.result)
@@ -165,7 +170,8 @@ class Dialog {
         return h("form", { onsubmit: event => this.submit(event), key: "form", novalidate: true },
             h("h2", { id: "dialog-title" }, spec.title),
             spec.intro && h("div", null, spec.intro(values)),
-            (spec.fields?.(values) ?? []).filter(Boolean).map(each => field(each, values, changed => this.change(changed))),
+            (spec.fields?.(values) ?? []).filter(Boolean)
+                .map(each => field(each, { ...values, ...this.typed }, this.change.bind(this))),
             h("div", { role: "status", class: "checked", key: "checked" }, !error && this.checked.content),
             error && errorBox(error, changed => this.change(changed)),
             spec.command && h("div", { class: "command", key: "command" },
@@ -173,7 +179,7 @@ class Dialog {
             h("div", { class: "buttons", key: "buttons" },
                 h("button", {
                     type: "submit", class: spec.dangerous ? "danger" : "primary",
-                    disabled: this.busy || !this.isValid(), "aria-busy": this.busy,
+                    disabled: this.busy || !this.isValid() || this.checked.isRefused, "aria-busy": this.busy,
                 }, spec.button),
                 h("button", { type: "button", onclick: () => this.element.close(), autofocus: Boolean(spec.dangerous) },
                     _("Cancel"))));
@@ -213,11 +219,13 @@ export function errorText(error) {
 
 /** `kind` is "text", "multiline", "secret", "checkbox", "select" or "checkboxes". The last two take
  * `options`, pairs of value and text; "checkboxes" keeps the order of selection. `error` replaces
- * `help`. An entry with `fields` is a row of short fields, and one with `content` only shows that. */
-function field({ name, label, kind = "text", options, fields, content, help, error }, values, changeValues) {
+ * `help`. An entry with `fields` is a row of short fields, and one with `content` only shows that.
+ * `normalize` converts the input to the value; by default, a text is trimmed. */
+function field({ name, label, kind = "text", options, fields, content, help, error, normalize }, values, changeValues) {
     const id = `field-${name}`;
     const value = values[name];
-    const change = changed => changeValues({ [name]: changed });
+    const convert = normalize ?? (input => kind === "text" ? input.trim() : input);
+    const change = input => changeValues({ [name]: convert(input) }, { [name]: input });
     const helpId = help || error ? `${id}-help` : null;
     const below = helpId && h("p", { id: helpId, class: error ? "invalid" : "note" }, error || help);
     const common = { id, "aria-describedby": helpId, "aria-invalid": error ? "true" : null };

@@ -12,6 +12,8 @@ import { eventsCard, loadRecentEvents } from "./events_page.js";
 import { diskName, format, latency, number, size } from "./format.js";
 import { diskState, smartHealth } from "./labels.js";
 import { rebalance, setDiskClass } from "./placement_dialogs.js";
+import { refusalOf } from "./refusals.js";
+import { searchBar } from "./search.js";
 import { pageSortNote, sortedTable } from "./table.js";
 
 const _ = cockpit.gettext;
@@ -19,20 +21,22 @@ const ngettext = cockpit.ngettext;
 
 const HEALTHY_STATES = ["online", "enrolling", "draining"];
 const MAX_VOLUME_NAMES = 3;
+const MAX_CHECKED_ROWS = 8;
 
 const warnings = disk => disk.smart?.warnings ?? [];
 const isCandidate = disk => disk.state === "candidate";
 const isHealthy = disk => HEALTHY_STATES.includes(disk.state) && warnings(disk).length === 0;
 
-export const loadList = options => api.disks({ after: options.after });
+export const loadList = options => api.disks({ after: options.after, match: options.match?.trim() });
 
 export function viewList({ disks, next }, options) {
     const candidates = disks.filter(isCandidate);
     const healthy = disks.filter(isHealthy);
     const unhealthy = disks.filter(disk => !isCandidate(disk) && !isHealthy(disk));
     const section = (title, rows, actions) => card(title, { key: title, actions },
-        rows.length ? diskTable(title, rows, { showHost: true }) : h("p", null, _("No disks yet.")));
+        rows.length ? diskTable(title, rows, { showHost: true }) : h("p", null, options.match ? _("No matches.") : _("No disks yet.")));
     return [
+        searchBar(options),
         unhealthy.length > 0 && section(_("Disks that need attention"), unhealthy),
         candidates.length > 0 && section(_("New disks"), candidates,
             candidates.length > 1 && button(_("Enrol several"), () => dialogs.enrolSeveral(candidates))),
@@ -44,6 +48,7 @@ export function viewList({ disks, next }, options) {
 }
 
 export function diskTable(label, rows, { showHost }) {
+    const checked = rows.filter(disk => disk.id && !isHealthy(disk)).slice(0, MAX_CHECKED_ROWS);
     const columns = [
         { title: _("Disk"), sortBy: disk => disk.path, cell: disk => link(["disks", disk.id || diskName(disk)], {}, disk.path) },
         showHost && { title: _("Host"), sortBy: disk => disk.node, cell: disk => hostLink(disk.node) },
@@ -54,7 +59,7 @@ export function diskTable(label, rows, { showHost }) {
         rows.some(disk => disk.id) &&
             { title: _("Free"), numeric: true, sortBy: disk => usableBytes(disk) ?? -1, cell: freeSpace },
         { title: _("Contents"), sortBy: disk => disk.volumes.length, cell: contents },
-        { title: "", cell: disk => h("div", { class: "actions" }, action(disk)) },
+        { title: "", cell: disk => h("div", { class: "actions" }, action(disk, checked.includes(disk))) },
     ];
     return sortedTable({ label, columns, rows, key: disk => disk.object });
 }
@@ -65,9 +70,11 @@ const usableBytes = disk => disk.state === "online" ? disk.free_bytes : null;
 const freeSpace = disk => disk.id &&
     (usableBytes(disk) === null ? note(_("Not usable")) : usageCell(disk.size_bytes - disk.free_bytes, disk.free_bytes));
 
-/** The free space beside a bar that shows the allocated part. */
+/** The free space beside a bar that shows its share of the whole. */
 export const usageCell = (used_bytes, free_bytes) => h("span", { class: "usage" },
-    size(free_bytes), stackedBar([{ kind: "busy", value: used_bytes }, { kind: "empty", value: free_bytes }]));
+    size(free_bytes), stackedBar([
+        { kind: used_bytes > 9 * free_bytes ? "warning" : "good", value: free_bytes }, { kind: "empty", value: used_bytes },
+    ]));
 
 function contents(disk) {
     const count = disk.volumes.length;
@@ -80,12 +87,14 @@ function contents(disk) {
     ];
 }
 
-function action(disk) {
+/** Only a few rows of a list are `checked`, because each check is a call. */
+function action(disk, checked) {
     const label = text => format(_("$0: $1"), text, diskName(disk));
     if (isCandidate(disk) || disk.state === "refused")
         return button(_("Enrol"), () => dialogs.enrol(disk), { kind: "primary", label: label(_("Enrol")) });
     if (disk.id && disk.state !== "draining" && disk.state !== "enrolling")
-        return button(_("Retire"), () => dialogs.retire(disk), { label: label(_("Retire")) });
+        return button(_("Retire"), () => dialogs.retire(disk),
+            { label: label(_("Retire")), blocker: checked && refusalOf({ object: disk.object, member: "Retire" }) });
     return null;
 }
 
@@ -95,7 +104,7 @@ export async function loadOne(_options, name) {
 }
 
 export function viewOne({ disk, events }) {
-    const actions = [disk.id && button(_("Change class"), () => setDiskClass(disk)), action(disk)];
+    const actions = [disk.id && button(_("Change class"), () => setDiskClass(disk)), action(disk, true)];
     return [
         card(format(_("Disk $0"), diskName(disk)), { key: "disk", actions },
             disk.serial && h("p", { class: "serial" }, note(_("Serial number")), " ", h("strong", null, disk.serial)),
@@ -111,15 +120,17 @@ export function viewOne({ disk, events }) {
                 [_("Flush latency"), disk.flush_us > 0 && format(
                     disk.slow_flush ? _("$0 (slows down write-through volumes)") : "$0", latency(disk.flush_us / 1e6))],
                 [_("Sector size"), disk.sector_bytes > 0 && format(_("$0 bytes"), number(disk.sector_bytes))])),
-        disk.smart && smartCard(disk.smart),
+        disk.smart && smartCard(disk),
         eventsCard(events),
     ];
 }
 
-function smartCard(smart) {
+function smartCard({ smart, state }) {
+    const [health, kind] = smartHealth(smart);
+    const isCurrent = [...HEALTHY_STATES, "candidate", "refused", "failing"].includes(state);
     const value = (amount, text = "$0") => amount !== undefined && format(text, number(amount));
     return card("SMART", { key: "smart" }, properties(
-        [_("Health"), badge(smartHealth(smart)), smart.reason && [": ", smart.reason]],
+        [_("Health"), badge(isCurrent ? [health, kind] : [format(_("Last known: $0"), health), "unsure"]), smart.reason && [": ", smart.reason]],
         [_("Warnings"), smart.warnings.map(each => h("div", { key: each }, message(each)))],
         [_("Model"), smart.model],
         [_("Reallocated sectors"), value(smart.reallocated)],

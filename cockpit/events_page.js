@@ -6,6 +6,7 @@ import { h } from "./dom.js";
 import { groupEvents, groupsAbout, mergeSimilar } from "./event_groups.js";
 import { format, number, timeAgo } from "./format.js";
 import { severity } from "./labels.js";
+import { matches, searchBar } from "./search.js";
 import { redraw } from "./store.js";
 
 const _ = cockpit.gettext;
@@ -29,7 +30,13 @@ export const eventsCard = groups => groups.length > 0 &&
 
 export async function load(options) {
     const minimum = SEVERITIES.indexOf(options.severity);
-    const groups = groupEvents(await api.events()).filter(group =>
+    const events = await api.events();
+    // A search lists single events, because a group would hide its matches.
+    const found = options.match
+        ? events.filter(each => matches(`${each.kind} ${each.message} ${each.message.replace("node ", "host ")}`, options))
+            .map(first => ({ first, related: [] })).reverse()
+        : groupEvents(events);
+    const groups = found.filter(group =>
         worstSeverity(group) >= minimum && group.first.number < (Number(options.after) || Infinity));
     const shown = groups.slice(0, GROUPS_PER_PAGE);
     return { groups: shown, next: groups.length > shown.length ? String(shown.at(-1).first.number) : "" };
@@ -37,7 +44,7 @@ export async function load(options) {
 
 export function view({ groups, next }, options) {
     return card(_("Events"), { actions: cockpitLink("/system/logs", _("Journal of this host")) },
-        h("div", { class: "toolbar" }, filterTabs(["events"], options, "severity",
+        searchBar(options, filterTabs(["events"], options, "severity",
             [["", _("All")], ["warning", _("Warnings and errors")], ["error", _("Errors")]])),
         groups.length ? eventList(groups) : h("p", null, _("No events.")),
         pager(["events"], options, next));

@@ -118,8 +118,8 @@ export const shellQuote = arg => SHELL_SAFE.test(arg) ? arg : "'" + arg.replaceA
 /** Returns the vastskyctl command line, quoted for a shell. */
 export const commandLine = args => ["vastskyctl", ...args].map(shellQuote).join(" ");
 
-/** Splits a list that is separated by commas or spaces. */
-export const splitList = text => text.split(/[\s,]+/).filter(Boolean);
+/** Splits a list that is separated by commas, semicolons or spaces. */
+export const splitList = text => text.split(/[\s,;]+/).filter(Boolean);
 
 /** Repeats an option for each value. */
 export const repeatOption = (option, values) => values.flatMap(each => [option, each]);

@@ -10,6 +10,7 @@ import { duration, format, number, secondsUntil, size, timeUntil, timestamp } fr
 import * as dialogs from "./host_dialogs.js";
 import { jobsCard } from "./job_list.js";
 import { hostState, roleList } from "./labels.js";
+import { refusalOf } from "./refusals.js";
 import { store } from "./store.js";
 import { pageSortNote, sortedTable, table } from "./table.js";
 import { VOLUME_COLUMNS } from "./volume_list_page.js";
@@ -29,10 +30,13 @@ export function rebuildNotice(subject) {
         format(_("The rebuild starts $0."), timeUntil(subject.rebuild_start)));
 }
 
+export const startAdvice = name => format(_("Start $0, or check its network."), name);
+
 function stateDetails(node) {
     const unreachable_s = node.unreachable_s + (Date.now() - store.updated_ms) / 1000;
     return [
         node.state === "unreachable" && format(_("No contact for $0."), duration(unreachable_s)),
+        node.state === "unreachable" && !node.maintenance && startAdvice(node.id),
         node.maintenance && message(node.maintenance),
         node.lost && _("Marked as failed."),
         rebuildNotice(node),
@@ -118,8 +122,10 @@ function summaryCard(node) {
     const details = stateDetails(node);
     const actions = [
         mainAction(node),
-        button(_("Remove"), () => dialogs.remove(node),
-            { kind: "danger", blocker: node.roles.includes("manager") && _("A manager cannot be removed") }),
+        button(_("Remove"), () => dialogs.remove(node), {
+            kind: "danger",
+            blocker: node.roles.includes("manager") ? _("A manager cannot be removed") : refusalOf({ object: node.object, member: "Remove" }),
+        }),
     ];
     return card(format(_("Host $0"), node.id), { key: "host", actions },
         details.length > 0 && banner(kind === "good" ? "warning" : kind, state, h("p", null, details.map(each => [each, " "]))),

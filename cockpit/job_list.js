@@ -1,11 +1,14 @@
-// The card of running jobs, with their progress and a dialog to cancel them.
+// The Jobs page, and the card of running jobs, with their progress and a dialog to cancel them.
 
-import { button, card, note, progressBar } from "./components.js";
+import { allJobs } from "./api.js";
+import { badge, button, card, message, note, progressBar, time } from "./components.js";
 import { objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, percent, throughput, timeUntil } from "./format.js";
 import { jobTitle } from "./labels.js";
+import { matches, searchBar } from "./search.js";
+import { table } from "./table.js";
 
 const _ = cockpit.gettext;
 
@@ -46,6 +49,28 @@ function jobRow(job) {
         progressBar(fraction, title),
         Object.hasOwn(CANCEL_EFFECTS, job.kind) &&
             button(_("Cancel"), () => cancel(job), { label: format(_("Cancel: $0"), title) }));
+}
+
+export const load = async () => ({ jobs: await allJobs() });
+
+const result = job => job.state === "done" ? [_("Done"), "good"]
+    : job.error_code === "Cancelled" ? [_("Cancelled"), "plain"] : [_("Failed"), "bad"];
+
+const COLUMNS = [
+    { title: _("Job"), cell: jobTitle },
+    { title: _("State"), cell: job => badge(result(job)) },
+    { title: _("Ended"), cell: job => time(job.ended) },
+    { title: _("Details"), cell: job => job.message && h("div", null, message([job.message, job.hint].filter(Boolean).join("; "))) },
+];
+
+export function view({ jobs }, options) {
+    const rows = jobs.filter(job => job.state !== "running" && matches(`${jobTitle(job)} ${result(job)[0]} ${job.message}`, options))
+        .sort((a, b) => b.ended - a.ended);
+    return [
+        jobsCard(jobs.filter(job => job.state === "running")),
+        card(_("Finished jobs"), { key: "finished" }, searchBar(options),
+            rows.length ? table({ label: _("Finished jobs"), columns: COLUMNS, rows, key: job => job.id }) : h("p", null, _("No matches."))),
+    ];
 }
 
 function cancel(job) {

@@ -19,22 +19,28 @@ const send = ({ object, member, signature, values, options }, extra) =>
 /** Further requests would fail the same way, possibly each after a timeout. */
 export const affectsAll = error => /^(Denied|Absent|Unreachable)/.test(error.code);
 
+/** The request itself is the cause, and not the connection or the user's rights. */
+export const isRefusal = error => ["Invalid", "NotFound", "Exists", "Busy", "Conflict", "NoSpace"].includes(error?.code);
+
 /** Throws the error that vastskyd would reply with. Changes nothing. */
 export async function dryRun(request) {
     await send(request, { dry_run: true });
 }
 
-/** Sends the request, and shows `success` if it completes within seconds. */
-export async function execute(request, idempotency_key, success) {
-    const { failures, running } = await executeAll([request], () => idempotency_key);
+/** Sends the request, and shows `success` if it completes within seconds. Calls `onDone` when its
+ * job has succeeded. */
+export async function execute(request, idempotency_key, success, onDone) {
+    const { failures, running, succeeded } = await executeAll([request], () => idempotency_key);
     if (failures.length)
         throw failures[0].error;
     if (running === 0)
         notifySuccess(success);
+    succeeded.then(count => count === running && onDone?.());
 }
 
 /** Sends the requests one at a time, since vastskyd limits a client's concurrent calls. Returns the
- * `failures`, each `{ request, error }`, and the number of jobs that are still `running`. */
+ * `failures`, each `{ request, error }`, the number of jobs that are still `running`, and a promise
+ * of how many of these have `succeeded`. */
 export async function executeAll(requests, idempotencyKey) {
     const failures = [];
     const started = [];
@@ -66,8 +72,7 @@ export async function executeAll(requests, idempotencyKey) {
         }
     }
     refresh();
-    track(running);
-    return { failures, running: running.length };
+    return { failures, running: running.length, succeeded: track(running) };
 }
 
 async function wait(path, wait_s) {
@@ -76,6 +81,7 @@ async function wait(path, wait_s) {
 }
 
 async function track(paths) {
+    let succeeded = 0;
     for (const path of paths) {
         let job;
         try {
@@ -88,7 +94,9 @@ async function track(paths) {
         refresh();
         if (job.state === "failed" && job.error_code !== "Cancelled")
             notifyError(format(_("$0 failed"), jobTitle(job)), jobError(job));
+        succeeded += Number(job.state === "done");
     }
+    return succeeded;
 }
 
 const jobError = job => new ApiError(job.error_code, job.message, job.hint);

@@ -74,9 +74,16 @@ export function volumeHealth(volume) {
 export const diskState = disk => lookUp(DISK_STATES, disk.state);
 export const hostState = node => lookUp(HOST_STATES, node.maintenance ? "maintenance" : node.state);
 export const serviceState = service => lookUp(SERVICE_STATES, service.state);
-export const shareHealth = share => lookUp(HEALTHS, share.health);
-export const storeState = store => lookUp(STORE_STATES, store.state);
-export const storePartState = part => part.draining && part.state === "serving" ? DISK_STATES.draining : serviceState(part);
+
+/** While clients are served, the state is that of the least healthy volume. */
+function servedState({ state }, volumes) {
+    const worst = Object.keys(HEALTHS).findLast(health => volumes.some(each => each.health === health));
+    return state === "serving" && worst && worst !== "redundant" ? HEALTHS[worst] : lookUp(STORE_STATES, state);
+}
+
+export const shareState = share => servedState(share, [share]);
+export const storeState = store => servedState(store, [store.index, ...store.sets]);
+export const storePartState = part => part.draining && part.state === "serving" ? DISK_STATES.draining : servedState(part, [part]);
 export const smartHealth = smart => lookUp(SMART_HEALTHS, smart.health);
 export const severity = name => lookUp(SEVERITIES, name);
 
@@ -139,6 +146,7 @@ const JOBS = {
     clone: _("Copying data to clone $0"),
     compact: _("Compacting volume $0"),
     maintain: _("Preparing host $0 for maintenance"),
+    node: _("Configuring host $0"),
     manage: _("Changing the managers to $0"),
 };
 

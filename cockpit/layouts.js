@@ -10,7 +10,10 @@ const PARITY = { raid5: { parity: 1, legs: [3, 4, 5, 6, 7, 8] }, raid6: { parity
 
 /** The values of the fields. `layout` is empty for copies. Each layout with parity has its own field
  * for the legs, because they allow different numbers. */
-export const DEFAULT_LAYOUT = { layout: "", copies: "2", raid5: "", raid6: "" };
+export async function defaultLayout() {
+    const copies = String((await api.status()).default_copies || 2);
+    return { layout: "", copies, defaultCopies: copies, raid5: "", raid6: "" };
+}
 
 /** Returns the values for an existing volume. The other layouts start as close to it as possible. */
 export function layoutValues(volume) {
@@ -55,10 +58,10 @@ export const countOptions = ({ layout, copies, [layout]: legs }) =>
 export const layoutOptions = values => api.compact({ layout: values.layout, ...countOptions(values) });
 
 /** The arguments of vastskyctl for a new volume. */
-export function layoutArguments({ layout, copies, [layout]: legs }) {
+export function layoutArguments({ layout, copies, defaultCopies, [layout]: legs }) {
     if (layout)
         return ["--layout", layout, ...(legs ? ["--legs", legs] : [])];
-    return copies === "2" ? [] : ["--copies", copies];
+    return copies === defaultCopies ? [] : ["--copies", copies];
 }
 
 /** Takes a volume or a placement with parity. */

@@ -8,18 +8,18 @@ import { h, render } from "./dom.js";
 import * as events from "./events_page.js";
 import { format, language } from "./format.js";
 import * as hosts from "./host_pages.js";
-import { dismiss, notifications } from "./notifications.js";
+import * as jobs from "./job_list.js";
+import { dismiss, dismissTransient, notifications } from "./notifications.js";
 import * as objects from "./object_pages.js";
 import * as overview from "./overview_page.js";
+import { cancelSearch } from "./search.js";
 import * as shares from "./share_pages.js";
-import { refresh, run, setLoader, store } from "./store.js";
+import { isStale, refresh, run, setLoader, store } from "./store.js";
 import { table } from "./table.js";
 import * as volumeList from "./volume_list_page.js";
 import * as volume from "./volume_page.js";
 
 const _ = cockpit.gettext;
-
-const STALE_MS = 10000;
 
 /** The sections, by the first element of the path. A page has `load(options, name)`,
  * `view(data, options)` and optionally `leave()`. */
@@ -47,6 +47,7 @@ const SECTIONS = new Map([
         title: _("Disks"),
         list: { load: disks.loadList, view: disks.viewList }, detail: { load: disks.loadOne, view: disks.viewOne },
     }],
+    ["jobs", { title: _("Jobs"), list: jobs }],
     ["events", { title: _("Events"), list: events }],
 ]);
 
@@ -59,8 +60,11 @@ function navigate() {
     const name = detail ? rest.join("/") : "";
     const page = name ? detail : list;
     const isSamePage = route?.page === page && route.name === name;
-    if (!isSamePage)
+    if (!isSamePage) {
         route?.page.leave?.();
+        cancelSearch();
+        dismissTransient();
+    }
     route = { section, name, page, options, title };
     setLoader(() => page.load(options, name), isSamePage);
     update();
@@ -88,9 +92,9 @@ const notification = ({ id, kind, title, error }) => h("div", { class: "notifica
 
 function content() {
     const { host, page, error } = store;
-    const view = () => route.page.view(page, route.options);
+    const view = () => isStale() ? staleView(route.page.view(page, route.options)) : route.page.view(page, route.options);
     if (error?.code === "Absent")
-        return [daemonDown(error), page && [staleNote(), view()]];
+        return [daemonDown(error), page && view()];
     if (host && !host.node)
         return overview.welcome();
     if (error?.code === "NotFound") {
@@ -98,7 +102,7 @@ function content() {
         return banner("warning", _("Not found"), h("p", null, message(error.message)));
     }
     if (error)
-        return [clusterError(error), page ? [staleNote(), view()] : localView(host)];
+        return [clusterError(error), page ? view() : localView(host)];
     return page ? view() : h("p", { class: "loading", role: "status" }, _("Loading…"));
 }
 
@@ -115,8 +119,10 @@ function clusterError(error) {
         errorText(error), isUnreachable && h("p", null, _("Volumes stay attached.")));
 }
 
-const staleNote = () => Date.now() - store.updated_ms > STALE_MS &&
-    h("p", { class: "note", key: "stale" }, _("Last updated:"), " ", time(store.updated_ms * 1000));
+const staleView = view => [
+    h("p", { key: "stale" }, h("strong", null, _("This data is out of date.")), " ", _("Last updated:"), " ", time(store.updated_ms * 1000)),
+    h("fieldset", { class: "stale", key: "stale-data", disabled: true }, view),
+];
 
 const LOCAL_COLUMNS = [
     { title: _("Name"), cell: each => each.name },

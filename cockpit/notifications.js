@@ -25,8 +25,12 @@ export function notifySuccess(title) {
     setTimeout(() => dismiss(id), SUCCESS_MS);
 }
 
-export function notifyError(title, error) {
-    add({ kind: "bad", title, error });
+export const dismissTransient = () => notifications.filter(each => each.transient).forEach(each => dismiss(each.id));
+
+/** A `transient` error ends when the user opens another page or a dialog. */
+export function notifyError(title, error, { transient = false } = {}) {
+    dismiss(notifications.find(each => each.title === title && each.error?.message === error.message)?.id);
+    add({ kind: "bad", title, error, transient });
     announce(`${title}: ${error.message}`);
 }
 

@@ -9,6 +9,7 @@ import { format, repeatOption, shellQuote, size, splitList, timestamp } from "./
 import { execute } from "./jobs.js";
 import { storeRequest } from "./object_dialogs.js";
 import { table } from "./table.js";
+import * as spellings from "./spellings.js";
 
 const _ = cockpit.gettext;
 
@@ -102,7 +103,7 @@ export function configureSpread(store) {
         intro: () => h("p", null, _("The API has no authentication or encryption. Saving restarts the gateways.")),
         fields: () => [
             { name: "bucket", label: _("Bucket") },
-            { name: "networks", label: _("Client networks"), help: _("Separated by spaces, such as 192.0.2.0/24.") },
+            { name: "networks", normalize: spellings.networks, label: _("Client networks"), help: _("Separated by spaces, such as 192.0.2.0/24.") },
             { name: "read_only", label: _("Read only"), kind: "checkbox" },
         ],
         valid: values => values.bucket.trim() && splitList(values.networks).length > 0,
@@ -140,7 +141,7 @@ export const locate = store => openDialog({
     title: _("Locate an object"),
     button: _("Locate"),
     values: { bucket: "", key: "" },
-    fields: () => [{ name: "bucket", label: _("Bucket") }, { name: "key", label: _("Object key") }],
+    fields: () => [{ name: "bucket", label: _("Bucket") }, { name: "key", label: _("Object key"), normalize: text => text }],
     valid: ({ bucket, key }) => bucket.trim() && key,
     command: ({ bucket, key }) => ["objects", "locate", store.name, `${bucket.trim() || "BUCKET"}/${key || "KEY"}`],
     submit: async ({ bucket, key }) => {

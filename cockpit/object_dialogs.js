@@ -6,7 +6,7 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, parseSize, repeatOption, splitList } from "./format.js";
 import { dryRun } from "./jobs.js";
-import { copiesField } from "./layouts.js";
+import { copiesField, defaultLayout } from "./layouts.js";
 import { automaticHeadField } from "./share_dialogs.js";
 import { NAME, listHeads, nameError, sizeArgument, sizeField, thinField } from "./volume_dialogs.js";
 
@@ -35,18 +35,18 @@ const weightField = weight => ({
     help: _("The set's share of new files. A set with weight 0 gets none."),
 });
 
-const NEW_SET = { size: "", head: "", copies: "2", thin: false };
+const NEW_SET = { size: "", head: "", thin: false };
 const placementFields = heads => [automaticHeadField(heads), copiesField(), thinField()];
 const placementOptions = ({ head, copies, thin }) => api.compact({ head, copies: Number(copies), thin });
-const placementArguments = ({ head, copies, thin }) =>
-    [head && ["--head", head], copies !== "2" && ["--copies", copies], thin && "--thin"].filter(Boolean).flat();
+const placementArguments = ({ head, copies, defaultCopies, thin }) =>
+    [head && ["--head", head], copies !== defaultCopies && ["--copies", copies], thin && "--thin"].filter(Boolean).flat();
 
 export async function create() {
     const heads = await listHeads();
     openDialog({
         title: _("Create an object store"),
         button: _("Create"),
-        values: { name: "", address: "", dns_names: "", ...NEW_SET },
+        values: { name: "", address: "", dns_names: "", ...NEW_SET, ...await defaultLayout() },
         intro: () => h("p", null, _("Creates volumes for an index and for a first set, and serves S3 over HTTPS.")),
         fields: ({ name, size }) => [
             { name: "name", label: _("Name"), error: nameError(name) },
@@ -118,7 +118,7 @@ export async function addSet(store) {
     openDialog({
         title: format(_("Add a set to object store $0"), store.name),
         button: _("Add"),
-        values: { weight: DEFAULT_WEIGHT, ...NEW_SET },
+        values: { weight: DEFAULT_WEIGHT, ...NEW_SET, ...await defaultLayout() },
         intro: () => h("p", null, _("The set is a new volume. Existing files are not moved to it.")),
         fields: ({ size, weight }) => [sizeField(size), weightField(weight), ...placementFields(heads)],
         valid: ({ size, weight }) => parseSize(size) > 0 && WEIGHT.test(weight),

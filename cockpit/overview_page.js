@@ -6,13 +6,15 @@ import { banner, button, card, icon, link, message, stackedBar } from "./compone
 import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { eventsCard, loadRecentEvents } from "./events_page.js";
-import { format, number, size } from "./format.js";
+import { format, number, size, throughput } from "./format.js";
 import * as hostDialogs from "./host_dialogs.js";
-import { rebuildNotice } from "./host_pages.js";
+import { rebuildNotice, startAdvice } from "./host_pages.js";
 import { jobsCard } from "./job_list.js";
-import { DISK_STATES, HEALTHS, HOST_STATES, severity } from "./labels.js";
+import { DISK_STATES, HEALTHS, HOST_STATES, backupState, severity, shareState, storeState } from "./labels.js";
 import { toleranceText } from "./layouts.js";
-import { suggestedAction } from "./suggestions.js";
+import { totalRates } from "./statistics.js";
+import { isStale } from "./store.js";
+import { findFailovers, suggestedAction } from "./suggestions.js";
 import * as volumeDialogs from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
@@ -27,12 +29,19 @@ export async function load() {
     const [status, jobs, events, candidates] = await Promise.all([
         api.status(), api.runningJobs(), loadRecentEvents(), api.disks({ state: "candidate", limit: 500 }),
     ]);
-    return { status, jobs, events, candidates: candidates.disks.length };
+    await findFailovers(status.problems.slice(0, MAX_PROBLEMS));
+    return { status, jobs, events, candidates: candidates.disks.length, services: await loadServices() };
 }
 
-export function view({ status, jobs, events, candidates }) {
+async function loadServices() {
+    const [shares, stores, { targets }, attached] = await Promise.all([
+        api.shares(), api.objectStores(), api.backupTargets(), api.volumes({ show: "attached" })]);
+    return { shares, stores, attached, backups: targets?.length ? await api.volumesWithBackups() : {} };
+}
+
+export function view({ status, jobs, events, candidates, services }) {
     return [
-        healthBanner(status),
+        !isStale() && healthBanner(status),
         gettingStarted(status, candidates),
         h("div", { class: "tiles", key: "tiles" },
             countTile("volumes", _("Volumes"), status.volumes, status.volume_healths, HEALTHS, clusterTolerance(status)),
@@ -40,6 +49,7 @@ export function view({ status, jobs, events, candidates }) {
             countTile("disks", _("Disks"), status.disks, status.disk_states, DISK_STATES,
                 candidates > 0 && candidatesText(candidates)),
             capacityTile(status)),
+        serviceTiles(services),
         jobsCard(jobs),
         eventsCard(events),
     ];
@@ -59,14 +69,20 @@ function healthBanner({ health, problems, problem_count }) {
             link(["volumes"], { show: "unhealthy" }, _("Show unhealthy volumes"))));
 }
 
+function problemText(problem, degraded) {
+    const { kind, about, hint } = problem;
+    // vastskyd's message has a countdown, which would be out of date until the next refresh.
+    if (kind === "node-unreachable" && !problem.message.endsWith("reaches it"))
+        return [format(_("Host $0 is unreachable."), about), " ", degraded, " ", startAdvice(about), " ", rebuildNotice(problem)];
+    const text = kind === "volume-unknown" ? `the state of ${problem.message}` : problem.message;
+    return [message(hint ? `${text}; ${hint}` : text), ". ", degraded];
+}
+
 function problemRow(problem, index) {
     const [page, linkText] = SUBJECT_PAGES[problem.subject_type] ?? [];
     const degraded = problem.volumes > 0 && format(
         ngettext("$0 volume is degraded.", "$0 volumes are degraded.", problem.volumes), number(problem.volumes));
-    // vastskyd's message has a countdown, which would be out of date until the next refresh.
-    const text = problem.kind === "node-unreachable" && problem.rebuild_start
-        ? [format(_("Host $0 is unreachable."), problem.about), " ", degraded, " ", rebuildNotice(problem)]
-        : [message(problem.hint ? `${problem.message}; ${problem.hint}` : problem.message), ". ", degraded];
+    const text = problemText(problem, degraded);
     return h("li", { key: index },
         h("div", null, icon(severity(problem.severity)[1]), text),
         h("div", { class: "actions" }, suggestedAction(problem), page && link([page, problem.subject], {}, linkText)));
@@ -83,7 +99,7 @@ function gettingStarted(status, candidates) {
                 candidates > 0 && link(["disks"], {}, _("Show disks")), button(_("Add a host"), hostDialogs.add)));
     if (status.volumes === 0)
         return card(_("Next step: create a volume"), { key: "start" },
-            h("p", null, button(_("Create volume"), volumeDialogs.create, { kind: "primary" })));
+            h("p", null, button(_("Create volume"), withErrorReport(volumeDialogs.create), { kind: "primary" })));
     return null;
 }
 
@@ -103,6 +119,35 @@ function countTile(page, title, total, counts, states, footnote) {
     return tile(title, link([page], {}, title), number(total), parts, icon, footnote);
 }
 
+function serviceTiles({ shares, stores, backups, attached }) {
+    const tiles = [
+        stateTile("shares", _("Shares"), shares.shares?.map(shareState), shares.next),
+        stateTile("objects", _("Object stores"), stores.stores?.map(storeState), stores.next),
+        stateTile("backups", _("Backups"), backups.volumes?.flatMap(each => each.backups.map(backupState)), backups.next),
+        !isStale() && !attached.next && ioTile(attached.volumes.filter(each => each.device && each.health !== "unknown")),
+    ];
+    return tiles.some(Boolean) && h("div", { class: "tiles", key: "services" }, tiles);
+}
+
+function stateTile(page, title, states = [], hasMore) {
+    const parts = [...new Map(states)].map(([label, kind]) => {
+        const value = states.filter(([each]) => each === label).length;
+        return { label, kind, value, text: number(value) };
+    });
+    return states.length > 0 && tile(title, link([page], {}, title), number(states.length) + (hasMore ? "+" : ""), parts, icon,
+        hasMore && _("Only the first page of the list is counted."));
+}
+
+function ioTile(volumes) {
+    const { read, written, iops, count } = totalRates(volumes.map(each => each.id));
+    const parts = [[_("Read"), "busy", read], [_("Write"), "unsure", written]]
+        .map(([label, kind, value]) => ({ label, kind, value, text: throughput(value) }));
+    return volumes.length > 0 && tile(_("Throughput"), _("Throughput"), count ? throughput(read + written) : "–", parts, swatch,
+        count > 0 && format(ngettext("$0 IOPS on $1 volume", "$0 IOPS on $1 volumes", count), number(iops), number(count)));
+}
+
+const swatch = kind => h("span", { class: `swatch ${kind}` });
+
 const clusterTolerance = status => toleranceText(status) && [
     toleranceText(status), status.volumes_single > 0 && [" ", _("Volumes with a single copy are not counted.")]];
 
@@ -114,8 +159,7 @@ function capacityTile(status) {
         [_("Unreachable"), "bad", status.free_unreachable_bytes],
     ].map(([label, kind, value = 0]) => ({ label, kind, value, text: size(value) }));
     const mayOverstate = status.is_legacy && status.nodes_online < status.nodes;
-    return tile(_("Raw capacity"), _("Raw capacity"), size(status.capacity_bytes), parts,
-        kind => h("span", { class: `swatch ${kind}` }),
+    return tile(_("Raw capacity"), _("Raw capacity"), size(status.capacity_bytes), parts, swatch,
         mayOverstate
             ? _("Free space includes unreachable hosts until the manager is upgraded.")
             : status.volume_bytes > 0 && format(_("The volumes have a usable size of $0."), size(status.volume_bytes)));

@@ -4,6 +4,7 @@ import { ROOT, call } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { diskName, format, number, size } from "./format.js";
+import { lowerCase } from "./spellings.js";
 import { volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
@@ -12,7 +13,7 @@ const ngettext = cockpit.ngettext;
 const CLASS = /^[a-z0-9][a-z0-9-]{0,31}$/;
 
 const classField = (text, help) => ({
-    name: "disk_class", label: _("Disk class"), help,
+    name: "disk_class", label: _("Disk class"), help, normalize: lowerCase,
     error: text && !CLASS.test(text) ? _("Use up to 32 lower-case letters, digits and hyphens.") : null,
 });
 

@@ -6,7 +6,8 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, parseSize, repeatOption } from "./format.js";
 import { dryRun, execute } from "./jobs.js";
-import { DEFAULT_LAYOUT, layoutArguments, layoutFields, layoutOptions } from "./layouts.js";
+import { defaultLayout, layoutArguments, layoutFields, layoutOptions } from "./layouts.js";
+import { nfsNetworks } from "./spellings.js";
 import {
     NAME, encryptField, headOptions, listHeads, nameError, sizeArgument, sizeField, thinField, volumeRequest,
 } from "./volume_dialogs.js";
@@ -34,7 +35,7 @@ const accessFields = ({ nfs }) => [
         help: _("An unused address that clients connect to, with its prefix length, such as 192.0.2.10/24."),
     },
     {
-        name: "nfs", label: _("NFS client networks"),
+        name: "nfs", label: _("NFS client networks"), normalize: nfsNetworks,
         help: _("Separated by spaces, such as 192.0.2.0/24 198.51.100.0/24,ro. Leave it empty for no NFS."),
         error: unknownOption(nfs) !== undefined &&
             _("Separate networks by spaces. The options after a comma are ro and no_root_squash."),
@@ -56,11 +57,11 @@ export const automaticHeadField = heads => ({
 });
 
 export async function create() {
-    const heads = await listHeads();
+    const [heads, defaults] = await Promise.all([listHeads(), defaultLayout()]);
     openDialog({
         title: _("Create a share"),
         button: _("Create"),
-        values: { name: "", size: "", address: "", nfs: "", smb: false, head: "", ...DEFAULT_LAYOUT, thin: false, encrypt: false },
+        values: { name: "", size: "", address: "", nfs: "", smb: false, head: "", ...defaults, thin: false, encrypt: false },
         intro: () => h("p", null, _("Creates a volume with an ext4 file system, and serves it over NFS, SMB or both.")),
         fields: values => [
             { name: "name", label: _("Name"), error: nameError(values.name) },

@@ -2,15 +2,16 @@
 
 import * as api from "./api.js";
 import {
-    badge, banner, button, card, code, commaList, hostLink, link, message, note, pager, properties, rowButton,
+    badge, banner, button, card, commaList, copyable, hostLink, link, message, note, pager, properties, rowButton,
     upgradeBanner, volumeLink,
 } from "./components.js";
 import { withErrorReport } from "./dialog.js";
+import { usageCell } from "./disk_pages.js";
 import { h } from "./dom.js";
 import { eventsCard, loadRecentEvents } from "./events_page.js";
 import { format, number, shellQuote, size } from "./format.js";
 import { jobsCard } from "./job_list.js";
-import { serviceState, shareHealth } from "./labels.js";
+import { shareState } from "./labels.js";
 import * as dialogs from "./share_dialogs.js";
 import { pageSortNote, sortedTable } from "./table.js";
 
@@ -20,17 +21,19 @@ export const shareLink = name => link(["shares", name], {}, name);
 
 const ip = share => share.address.split("/")[0];
 const protocols = share => [share.nfs.length > 0 && "NFS", share.smb && "SMB"].filter(Boolean).join(", ");
+const freeSpace = share => share.used_bytes + share.free_bytes > 0 && usageCell(share.used_bytes, share.free_bytes);
 
 const COLUMNS = [
     { title: _("Name"), sortBy: share => share.name, cell: share => shareLink(share.name) },
     {
-        title: _("State"), sortBy: share => serviceState(share)[0],
+        title: _("State"), sortBy: share => shareState(share)[0],
         cell: share => h("div", null,
-            badge(serviceState(share)), share.message && h("div", { class: "note" }, message(share.message))),
+            badge(shareState(share)), share.message && h("div", { class: "note" }, message(share.message))),
     },
     { title: _("Address"), sortBy: ip, cell: ip },
     { title: _("Protocols"), sortBy: protocols, cell: protocols },
     { title: _("Size"), numeric: true, sortBy: share => share.size_bytes, cell: share => size(share.size_bytes) },
+    { title: _("Free"), numeric: true, sortBy: share => share.free_bytes ?? 0, cell: freeSpace },
     { title: _("Clients"), numeric: true, sortBy: share => share.clients, cell: share => number(share.clients) },
     { title: _("Host"), sortBy: share => share.head, cell: share => share.head && hostLink(share.head) },
 ];
@@ -64,14 +67,13 @@ export const viewOne = ({ share, jobs, events }) => [
 ];
 
 function summaryCard(share) {
-    const [state, kind] = serviceState(share);
+    const [state, kind] = shareState(share);
     const actions = [
         button(_("Settings"), withErrorReport(() => dialogs.configure(share))),
         button(_("Delete"), () => dialogs.remove(share), { kind: "danger" }),
     ];
     return card(format(_("Share $0"), share.name), { key: "share", actions },
-        share.message && banner(kind === "good" ? "warning" : kind, kind === "good" ? shareHealth(share)[0] : state,
-            h("p", null, message(share.message))),
+        share.message && banner(kind === "good" ? "warning" : kind, state, h("p", null, message(share.message))),
         properties(
             [_("State"), badge([state, kind])],
             [_("Floating IP address"), share.address],
@@ -81,6 +83,8 @@ function summaryCard(share) {
             [_("Host"), share.head && hostLink(share.head)],
             [_("Standby hosts"), share.standby.length ? commaList(share.standby.map(hostLink)) : _("None (no automatic failover)")],
             [_("Size"), size(share.size_bytes)],
+            [_("Used by data"), freeSpace(share) && size(share.used_bytes)],
+            [_("Free"), freeSpace(share)],
             [_("Volume"), volumeLink(share.name)]),
         h("p", { class: "note" }, _("Growth, failover, snapshots and backups are on the volume's page.")));
 }
@@ -89,9 +93,9 @@ function summaryCard(share) {
 const uncHost = address => address.includes(":") ? `${address.replaceAll(":", "-")}.ipv6-literal.net` : address;
 
 const mountCard = share => card(_("Mount commands"), { key: "mount" }, h("div", { class: "credentials" }, properties(
-    [_("Linux, NFS"), share.nfs_source && code(`mount -t nfs -o hard ${shellQuote(share.nfs_source)} /mnt`)],
-    [_("Linux, SMB"), share.smb_source && code(`mount -t cifs -o hard,nostrictsync,username=USER ${share.smb_source} /mnt`)],
-    ["Windows", share.smb && code(`net use Z: \\\\${uncHost(ip(share))}\\${share.name} /user:USER`)])));
+    [_("Linux, NFS"), share.nfs_source && copyable(`mount -t nfs -o hard ${shellQuote(share.nfs_source)} /mnt`, "NFS")],
+    [_("Linux, SMB"), share.smb_source && copyable(`mount -t cifs -o hard,nostrictsync,username=USER ${share.smb_source} /mnt`, "SMB")],
+    ["Windows", share.smb && copyable(`net use Z: \\\\${uncHost(ip(share))}\\${share.name} /user:USER`, "Windows")])));
 
 const NFS_COLUMNS = [
     { title: _("Network"), cell: each => each.network },

@@ -8,6 +8,7 @@ const POLL_HIDDEN_MS = 30000;
 const POLL_SUBSCRIBED_MS = 30000;
 const DEBOUNCE_MS = 500;
 const TICK_MS = 2000;
+const OVERDUE_MS = 10000;
 // The minimum pause after a refresh, as a multiple of its duration.
 const POLL_BACKOFF = 10;
 const SIGNAL_BACKOFF = 3;
@@ -24,6 +25,10 @@ let refreshWanted = false;
 let generation = 0;
 let duration_ms = 0;
 let debounceTimer = null;
+let overdue_ms = Infinity;
+
+/** Whether the last refresh has failed, or the current one hangs. */
+export const isStale = () => store.error !== null || performance.now() > overdue_ms;
 
 /** Renders the page again without loading anything. */
 export const redraw = () => listener();
@@ -72,6 +77,7 @@ export async function run(onChange) {
 
 async function refreshOnce() {
     const started = generation;
+    overdue_ms = performance.now() + OVERDUE_MS;
     try {
         store.host = await api.local();
         subscribed ||= await api.subscribe();
@@ -83,6 +89,8 @@ async function refreshOnce() {
         if (started !== generation)
             return;
         store.error = error;
+    } finally {
+        overdue_ms = Infinity;
     }
     redraw();
 }

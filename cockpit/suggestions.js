@@ -3,10 +3,12 @@
 import * as api from "./api.js";
 import * as backups from "./backup_dialogs.js";
 import { button } from "./components.js";
+import { objectPath } from "./dbus.js";
 import { withErrorReport } from "./dialog.js";
 import * as disks from "./disk_dialogs.js";
 import { format, secondsUntil } from "./format.js";
 import * as hosts from "./host_dialogs.js";
+import { refusalOf } from "./refusals.js";
 import * as volumes from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
@@ -21,23 +23,41 @@ const ACTIONS = {
     "volume attach": [_("Attach volume $0"), api.volume, volumes.attach],
     "volume detach": [_("Detach volume $0"), api.volume, volumes.detach],
     "volume failover": [_("Fail over volume $0"), api.volume, volumes.failOver],
+    "volume grow": [_("Grow volume $0"), api.volume, volumes.grow],
     "volume set": [_("Change the redundancy of volume $0"), api.volume, volumes.setRedundancy],
 };
+/** The calls of the actions whose dialogs have no choice that could avoid a refusal. */
+const CALLS = { "node fail": ["nodes", "Fail"], "node remove": ["nodes", "Remove"], "disk retire": ["disks", "Retire"] };
 const COMMAND = /vastskyctl (\w+ \w+) ([^\s`]+)/;
 const PLACEHOLDERS = ["NAME", "NODE", "DISK"];
 
 /** Returns the command and its argument: by the problem's kind, or else from vastskyd's text. */
 function suggestedCommand(problem) {
-    if (problem.kind === "disk-failed" || problem.kind === "disk-missing")
+    if (["disk-failed", "disk-missing", "disk-failing"].includes(problem.kind))
         return ["disk retire", problem.subject];
+    if (problem.canFailOver)
+        return ["volume failover", problem.about];
     if (problem.kind === "node-unreachable" && problem.rebuild_start && secondsUntil(problem.rebuild_start) > 0)
         return ["node fail", problem.subject];
     return COMMAND.exec(`${problem.hint} ${problem.message}`)?.slice(1) ?? [];
 }
 
+/** Sets `canFailOver` for the volumes whose host is unreachable, if another one could take them. */
+export async function findFailovers(problems) {
+    const unknown = problems.filter(each => each.kind === "volume-unknown");
+    const heads = unknown.length ? (await volumes.listHeads()).filter(volumes.isOnline) : [];
+    for (const problem of heads.length ? unknown : []) {
+        const volume = await api.volume(problem.subject).catch(() => null); // deleted meanwhile
+        problem.canFailOver = Boolean(volume?.head) && heads.every(each => each.id !== volume.head);
+    }
+}
+
 export function suggestedAction(problem) {
     const [command, name] = suggestedCommand(problem);
     if (!Object.hasOwn(ACTIONS, command) || PLACEHOLDERS.includes(name))
+        return null;
+    const [kind, member] = CALLS[command] ?? [];
+    if (kind && refusalOf({ object: objectPath(kind, name), member }))
         return null;
     const [text, find, open] = ACTIONS[command];
     return button(format(text, name), withErrorReport(async () => open(await find(name))));

@@ -6,10 +6,11 @@ import { ApiError, ROOT, objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { exactSize, format, mayBeGrouped, number, parseSize, repeatOption, size } from "./format.js";
-import { dryRun } from "./jobs.js";
+import { dryRun, execute } from "./jobs.js";
 import {
-    DEFAULT_LAYOUT, countOptions, geometry, layoutArguments, layoutFields, layoutOptions, layoutValues, toleranceText,
+    countOptions, defaultLayout, geometry, layoutArguments, layoutFields, layoutOptions, layoutValues, toleranceText,
 } from "./layouts.js";
+import { notifyError } from "./notifications.js";
 import { store } from "./store.js";
 
 const _ = cockpit.gettext;
@@ -51,16 +52,17 @@ export const isMounted = volume => Boolean(volume.service?.mount_point);
 export const volumeRequest = (volume, member, signature = "", values = [], options = {}) =>
     ({ object: objectPath("volumes", volume.id), member, signature, values, options: api.compact(options) });
 
-export function create() {
+export async function create() {
+    const [heads, defaults] = await Promise.all([listHeads(), defaultLayout()]);
     const valid = values => NAME.test(values.name) && parseSize(values.size) > 0;
-    const request = ({ name, size, thin, for_guest, encrypt, ...layout }) => ({
+    const request = ({ name, size, thin, for_guest, encrypt, standby, ...layout }) => ({
         object: ROOT, member: "CreateVolume", signature: "st", values: [name, parseSize(size)],
-        options: api.compact({ ...layoutOptions(layout), thin, for_guest, encrypt }),
+        options: api.compact({ ...layoutOptions(layout), thin, for_guest, encrypt, standby }),
     });
     openDialog({
         title: _("Create a volume"),
         button: _("Create"),
-        values: { name: "", size: "", ...DEFAULT_LAYOUT, thin: false, for_guest: false, encrypt: false },
+        values: { name: "", size: "", ...defaults, thin: false, for_guest: false, encrypt: false, head: "", standby: [] },
         fields: ({ name, size, ...layout }) => [
             { name: "name", label: _("Name"), error: nameError(name), help: _("The device will be /dev/vastsky/NAME.") },
             sizeField(size),
@@ -68,6 +70,12 @@ export function create() {
             thinField(),
             guestField(),
             encryptField(),
+            {
+                name: "head", label: _("Attach to"), kind: "select",
+                options: [["", _("Not attached")], ...headOptions(heads.filter(isOnline))],
+                help: layout.head && _("Keep the console open until the volume is created."),
+            },
+            heads.length > 1 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: headOptions(heads) },
         ],
         valid,
         request,
@@ -77,15 +85,20 @@ export function create() {
                 await dryRun(request(values));
             return fits;
         },
-        command: ({ name, size, thin, for_guest, encrypt, ...layout }) => [
+        command: ({ name, size, thin, for_guest, encrypt, head, standby, ...layout }) => [
             "volume", "create", name || "NAME", sizeArgument(size), ...layoutArguments(layout), ...(thin ? ["--thin"] : []),
             ...(for_guest ? ["--for-guest"] : []),
-            ...(encrypt ? ["--encrypt"] : []),
+            ...(encrypt ? ["--encrypt"] : []), ...repeatOption("--standby", standby), ...(head ? ["--attach", head] : []),
         ],
+        onDone: ({ name, head }) => head && attachNew(name, head),
         success: ({ name }) => format(_("Created volume $0"), name),
         goTo: ({ name }) => ["volumes", name],
     });
 }
+
+const attachNew = (name, head) =>
+    execute(volumeRequest({ id: name }, "Attach", "s", [head]), null, format(_("Attached volume $0 to $1"), name, head))
+        .catch(error => notifyError(format(_("Attach volume $0"), name), error));
 
 async function checkFit(values) {
     const { layout, copies, legs } = layoutOptions(values);
@@ -111,17 +124,19 @@ export async function listHeads() {
     return nodes.filter(node => node.roles.includes("head"));
 }
 
+export const isOnline = node => node.state === "online";
+
 export const headOptions = heads => heads.map(node => [
     node.id, node.state === "online" ? node.id : format(_("$0 (unreachable)"), node.id)]);
 
 /** Prefers the host that Cockpit runs on. */
 export function defaultHead(heads) {
-    const head = heads.find(each => each.id === store.host?.node) ?? heads.find(each => each.state === "online");
+    const head = heads.find(each => each.id === store.host?.node) ?? heads.find(isOnline);
     return (head ?? heads[0])?.id ?? "";
 }
 
 export async function attach(volume) {
-    const heads = await listHeads();
+    const heads = (await listHeads()).filter(isOnline);
     openDialog({
         title: format(_("Attach volume $0"), volume.name),
         button: _("Attach"),
@@ -155,7 +170,7 @@ export function detach(volume) {
 }
 
 export async function failOver(volume) {
-    const heads = (await listHeads()).filter(each => each.id !== volume.head && each.state === "online");
+    const heads = (await listHeads()).filter(each => each.id !== volume.head && isOnline(each));
     const standby = volume.standby.find(name => heads.some(each => each.id === name));
     openDialog({
         title: format(_("Fail over volume $0"), volume.name),
@@ -212,6 +227,10 @@ export function grow(volume) {
             ...sizeField(values.size,
                 isMounted(volume) ? _("The file system grows automatically.") : _("Resize the file system afterwards.")),
             label: _("New size"),
+            normalize: text => {
+                const added = parseSize(/^\s*\+(.*)/.exec(text)?.[1] ?? "");
+                return added > 0 ? exactSize(volume.size_bytes + added) : text.trim();
+            },
             error: sizeError(values.size) ?? (values.size && !valid(values) && _("The new size must be larger.")),
         }],
         valid,
@@ -239,7 +258,7 @@ export function rename(volume) {
 
 export function setLabels(volume) {
     const changes = ({ text }) => {
-        const wanted = text.split(/\s+/).filter(Boolean);
+        const wanted = text.split(/,?\s+/).filter(Boolean);
         return [wanted.filter(each => !volume.labels.includes(each)), volume.labels.filter(each => !wanted.includes(each))];
     };
     openDialog({

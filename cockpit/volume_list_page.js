@@ -8,13 +8,13 @@ import { h } from "./dom.js";
 import { format, number, size } from "./format.js";
 import { attachmentState, volumeHealth } from "./labels.js";
 import { redundancyText } from "./layouts.js";
+import { searchBar } from "./search.js";
 import { table } from "./table.js";
 import * as dialogs from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
 const PATH = ["volumes"];
-const SEARCH_DEBOUNCE_MS = 300;
 
 export const attachedTo = volume => volume.origin?.backup ? _("Standby volume") :
     volume.head && [hostLink(volume.head), attachmentState(volume) && note(" ", attachmentState(volume))];
@@ -38,7 +38,6 @@ export const VOLUME_COLUMNS = [
 
 // The ids of the selected volumes. It never includes a volume that is not visible.
 const selection = new Set();
-let searchTimer = null;
 
 export function load(options) {
     const isKnown = VOLUME_COLUMNS.some(column => column.sort === options.sort);
@@ -47,8 +46,6 @@ export function load(options) {
 
 export function leave() {
     selection.clear();
-    clearTimeout(searchTimer);
-    searchTimer = null;
 }
 
 export function view({ volumes, next, counts, sorted }, options) {
@@ -57,7 +54,7 @@ export function view({ volumes, next, counts, sorted }, options) {
             selection.delete(id);
     }
     const isFiltered = options.match || options.show || options.head || options.after;
-    return card(_("Volumes"), { actions: button(_("Create volume"), dialogs.create, { kind: "primary" }) },
+    return card(_("Volumes"), { actions: button(_("Create volume"), withErrorReport(dialogs.create), { kind: "primary" }) },
         counts && filters(options, counts),
         counts && options.head && h("p", { class: "note", key: "head" },
             format(_("Showing the volumes that are attached to $0."), options.head), " ",
@@ -82,23 +79,8 @@ function filters(options, counts) {
         ["", _("All"), counts.all], ["unhealthy", _("Unhealthy"), counts.unwell],
         ["attached", _("Attached"), counts.attached], ["detached", _("Detached"), counts.detached],
     ];
-    return h("form", { class: "toolbar", role: "search", key: "filters", onsubmit: event => event.preventDefault() },
-        h("label", { for: "match" }, _("Search")),
-        h("input", {
-            id: "match", type: "search", autocomplete: "off", spellcheck: "false",
-            // The URL lags behind the input while the user types.
-            ...(searchTimer === null ? { value: options.match ?? "" } : {}),
-            oninput: event => search(event.target.value),
-        }),
+    return searchBar(options,
         filterTabs(PATH, options, "show", tabs.map(([show, text, count]) => [show, text, " ", note(number(count))])));
-}
-
-function search(match) {
-    clearTimeout(searchTimer);
-    searchTimer = setTimeout(() => {
-        searchTimer = null;
-        cockpit.location.replace(PATH, api.compact({ ...cockpit.location.options, after: "", match }));
-    }, SEARCH_DEBOUNCE_MS);
 }
 
 function bulkActions(selected) {

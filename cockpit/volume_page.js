@@ -3,7 +3,7 @@
 import * as api from "./api.js";
 import { backupsCard, standbysCard } from "./backup_pages.js";
 import {
-    badge, banner, button, card, cockpitLink, commaList, hostLink, link, message, note, progressBar, properties,
+    badge, banner, button, card, cockpitLink, commaList, hostLink, link, message, more, note, progressBar, properties,
     rowButton, time,
 } from "./components.js";
 import { withErrorReport } from "./dialog.js";
@@ -16,6 +16,7 @@ import { jobsCard } from "./job_list.js";
 import { legState, volumeHealth } from "./labels.js";
 import { redundancyText, toleranceText } from "./layouts.js";
 import { setLocalCopy, setVolumeClass } from "./placement_dialogs.js";
+import { refusalOf } from "./refusals.js";
 import { serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
 import { sharingCard } from "./shared_volumes.js";
 import * as snapshotDialogs from "./snapshot_dialogs.js";
@@ -28,7 +29,8 @@ import { attachedTo } from "./volume_list_page.js";
 const _ = cockpit.gettext;
 
 export async function load(_options, name) {
-    const [volume, jobs] = await Promise.all([api.volume(name), api.runningJobs()]);
+    const [volume, jobs, heads] = await Promise.all([api.volume(name), api.runningJobs(), dialogs.listHeads()]);
+    volume.hasOtherHead = heads.some(each => dialogs.isOnline(each) && each.id !== volume.head);
     return { volume, jobs: jobs.filter(job => job.subject === volume.id), events: await loadRecentEvents(volume.id) };
 }
 
@@ -47,13 +49,27 @@ export function view({ volume, jobs, events }) {
         volume.device && performanceCard(volume),
         legsCard(volume),
         volume.journals?.length > 0 && card(_("Write journals"), { key: "journals" }, legsTable(_("Write journals"), volume.journals)),
-        sharingCard(volume),
         snapshotsCard(volume),
         volume.backups && backupsCard(volume),
-        !dialogs.isMounted(volume) && iscsiCard(volume),
-        volume.backups && volume.initiators.length === 0 && serviceCard(volume),
+        accessCards(volume),
         eventsCard(events),
     ];
+}
+
+/** A volume is shared, exported or mounted, but only one of these. */
+function accessCards(volume) {
+    if (volume.shared)
+        return sharingCard(volume);
+    if (dialogs.isMounted(volume))
+        return serviceCard(volume);
+    if (volume.initiators.length > 0)
+        return iscsiCard(volume);
+    return more(_("Shared access, iSCSI, NFS, SMB and services"), sharingCard(volume), iscsiCard(volume), volume.backups && serviceCard(volume));
+}
+
+/** Calls the legs of a mirrored volume copies. */
+function volumeMessage({ message: text, parity_legs }) {
+    return message(parity_legs ? text : text.replace(/ leg(s?)(?=[ ,;:]|$)/g, (_all, plural) => plural ? " copies" : " copy"));
 }
 
 function summaryCard(volume) {
@@ -61,7 +77,7 @@ function summaryCard(volume) {
     const isHealthy = kind === "good" || kind === "plain";
     return card(format(_("Volume $0"), volume.name), { key: "volume", actions: actions(volume) },
         (!isHealthy || volume.message) &&
-            banner(isHealthy ? "plain" : kind, health, volume.message && h("p", null, message(volume.message))),
+            banner(isHealthy ? "plain" : kind, health, volume.message && h("p", null, volumeMessage(volume))),
         properties(
             [_("Health"), badge([health, kind])],
             [_("Fault tolerance"), toleranceText(volume)],
@@ -74,7 +90,8 @@ function summaryCard(volume) {
             [_("Last scrub"), volume.scrubbed && [time(volume.scrubbed.ended), ": ", volume.scrubbed.message]],
             [_("Created"), volume.created > 0 && timestamp(volume.created)],
             [_("ID"), h("code", null, volume.id)]),
-        volume.device && volume.head === store.host?.node && !volume.service && mountHelp());
+        volume.device && volume.head === store.host?.node && !volume.service && mountHelp(),
+        actions(volume) && !volume.deleting && more(_("More actions"), h("div", { class: "actions" }, otherActions(volume))));
 }
 
 function spaceProperties(volume) {
@@ -101,32 +118,37 @@ function actions(volume) {
     if (volume.deleting && !volume.head)
         return button(_("Delete"), () => dialogs.remove(volume), { kind: "danger" });
     if (volume.origin) {
-        return (volume.origin.backup || volume.origin.error) && [
-            button(_("Rename"), () => dialogs.rename(volume)),
-            button(_("Labels"), () => dialogs.setLabels(volume)),
-            button(_("Delete"), () => dialogs.remove(volume), { kind: "danger" }),
-        ];
+        return (volume.origin.backup || volume.origin.error) &&
+            button(_("Delete"), () => dialogs.remove(volume), { kind: "danger" });
     }
+    const blocker = !volume.hasOtherHead && _("No other host with the head role is online.");
     return [
         volume.head
             ? [
                 button(_("Detach"), () => dialogs.detach(volume)),
-                button(_("Fail over"), withErrorReport(() => dialogs.failOver(volume))),
+                button(_("Fail over"), withErrorReport(() => dialogs.failOver(volume)), { blocker }),
             ]
-            : button(_("Attach"), withErrorReport(() => dialogs.attach(volume)), { kind: "primary" }),
-        button(_("Standby hosts"), withErrorReport(() => dialogs.setStandby(volume))),
+            : button(_("Attach"), withErrorReport(() => dialogs.attach(volume)), { kind: "primary", blocker }),
         button(_("Grow"), () => dialogs.grow(volume)),
-        button(_("Rename"), () => dialogs.rename(volume)),
-        volume.labels && button(_("Labels"), () => dialogs.setLabels(volume)),
-        button(_("Clone"), () => dialogs.clone(volume)),
         (volume.thin || volume.reclaimable_bytes > 0) && volume.service?.kind !== "store" &&
             button(_("Compact"), () => dialogs.compact(volume), {
                 blocker: volume.snapshots.length > 0 ? _("Delete its snapshots first") : volume.head && _("Detach the volume first"),
             }),
         button(_("Delete"), () => dialogs.remove(volume),
-            { kind: "danger", blocker: volume.head && _("Detach the volume first") }),
+            { kind: "danger", blocker: storeBlocker(volume) || (volume.head && _("Detach the volume first")) }),
     ];
 }
+
+const storeBlocker = volume => volume.service?.kind === "store" && _("The volume belongs to an object store");
+
+const otherActions = volume => [
+    !volume.origin && button(_("Standby hosts"), withErrorReport(() => dialogs.setStandby(volume))),
+    button(_("Rename"), () => dialogs.rename(volume), { blocker: storeBlocker(volume) }),
+    volume.labels && button(_("Labels"), () => dialogs.setLabels(volume)),
+    !volume.origin && button(_("Clone"), () => dialogs.clone(volume)),
+    button(_("Change class"), () => setVolumeClass(volume)),
+    !volume.origin && (volume.local_copy || !volume.parity_legs) && button(_("Local copy"), () => setLocalCopy(volume)),
+];
 
 function mountHelp() {
     const storage = cockpitLink("/storage", _("Open Storage"));
@@ -174,10 +196,8 @@ const legsTable = (label, segments) =>
 function legsCard(volume) {
     const buttons = [
         button(_("Change redundancy"), () => dialogs.setRedundancy(volume)),
-        button(_("Change class"), () => setVolumeClass(volume)),
-        !volume.origin && (volume.local_copy || !volume.parity_legs) && button(_("Local copy"), () => setLocalCopy(volume)),
-        !volume.origin && volume.copies > 1 &&
-            button(_("Scrub"), () => dialogs.scrub(volume), { blocker: !volume.head && _("Attach the volume first") }),
+        !volume.origin && volume.copies > 1 && button(_("Scrub"), () => dialogs.scrub(volume),
+            { blocker: volume.head ? refusalOf(dialogs.volumeRequest(volume, "Scrub")) : _("Attach the volume first") }),
     ];
     return card(redundancyText(volume), { key: "legs", actions: buttons },
         volume.disk_class && h("p", { class: "note" }, format(volume.outside_class

@@ -8,6 +8,9 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.live.cluster import LiveCluster
 
+MORE = ("More actions", "summary")
+ACCESS = ("Shared access, iSCSI", "summary")
+
 
 def create(name: str, attached: str = "") -> Callable[[LiveCluster], Coroutine[Any, Any, None]]:
     """Returns an action that creates a volume with two copies, and optionally attaches it."""

@@ -73,9 +73,9 @@ def test_schedule_and_failure_on_the_volume_page(host: SimulatedHost, show: Show
     page = show(host).go("volumes/data")
     zone = page.run("return Intl.DateTimeFormat().resolvedOptions().timeZone")
     page.click("Add schedule")
-    page.fill("Time of day", "2 am")
+    page.fill("Time of day", "25:00")
     page.shows("Enter a time such as 02:00")
-    page.fill("Time of day", "03:30")
+    page.fill("Time of day", "3:30 am")
     page.fill("Weekly", "0")
     assert_command(
         page,

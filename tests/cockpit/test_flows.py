@@ -7,7 +7,7 @@ import pytest
 
 from tests.cockpit.browser import KEYS
 from tests.cockpit.conftest import SPEED, Show
-from tests.cockpit.flow_fixtures import create
+from tests.cockpit.flow_fixtures import ACCESS, MORE, create
 from vastskyd.manager.state.context import DEAD_S, Policy
 from vastskyd.model.api import requests, views
 from vastskyd.simulator.live.cluster import THREE_HOSTS, LiveCluster
@@ -61,6 +61,7 @@ def test_first_cluster_disks_and_volume(single: SimulatedHost, show: Show) -> No
 def test_shared_volume_gets_a_user_and_another_head(host: SimulatedHost, show: Show) -> None:
     host.do(create("vm"))
     page = show(host).go("volumes/vm")
+    page.click(*ACCESS)
     page.click("Allow several hosts")
     page.shows("vastskyctl volume set vm --shared")
     page.click("Change")
@@ -219,6 +220,7 @@ def test_guest_disk_labels_and_larger_clone(host: SimulatedHost, show: Show) -> 
     page.shows("528K --for-guest")
     page.click("Create")
     page.shows("Volume efi", "Purpose", "528.0 KiB")
+    page.click(*MORE)
     page.click("Labels")
     page.fill("Labels", "vm=17 new")
     page.shows("vastskyctl volume set efi --label vm=17 --label new")
@@ -246,8 +248,9 @@ def test_classes_local_copy_and_rebalancing(host: SimulatedHost, show: Show) -> 
     (disk, *_) = host.do(lambda cluster: disks_of(cluster, "web"))
     stage = show(host)
     page = stage.go("volumes/web")
+    page.click(*MORE)
     page.click("Change class")
-    page.fill("Disk class", "ssd")
+    page.fill("Disk class", "SSD ")
     page.shows("vastskyctl volume set web --class ssd")
     page.click("Save")
     page.shows("Stored on disks of class ssd.")
@@ -275,9 +278,10 @@ def test_grow_standby_copies_rename_scrub_and_clone(host: SimulatedHost, show: S
     page.click("Grow")
     page.fill("New size", "10M")
     page.shows("The new size must be larger.")
-    page.fill("New size", "80M")
+    page.fill("New size", "+40 mb")
     page.click("Grow")
     page.shows("Grew volume web to 80.0 MiB")
+    page.click(*MORE)
     page.click("Standby hosts")
     page.click("host3", css="label")
     page.click("host2", css="label")
@@ -297,6 +301,7 @@ def test_grow_standby_copies_rename_scrub_and_clone(host: SimulatedHost, show: S
     page.click("Scrub")
     page.click("Scrub")
     page.shows("Last scrub")
+    page.click(*MORE)
     page.click("Clone")
     page.fill("Name of the clone", "twin")
     page.click("Clone")
@@ -354,9 +359,7 @@ def test_add_and_remove_hosts(host: SimulatedHost, show: Show) -> None:
     page.find("dialog pre", "vastskyctl join")
     page.click("Close")
     page.click("host3")
-    page.click("Remove")
-    page.find("[role=alert]", "disk")
-    page.press("Escape")
+    page.find("button:disabled[title*=disk]", "Remove")
     host.do(lambda cluster: cluster.world.power_cut("host3"))
     page.shows("No contact for")
     host.do(lambda _: fast_forward(DEAD_S + 5))
@@ -457,6 +460,7 @@ def test_iscsi_export(host: SimulatedHost, show: Show) -> None:
     iqn, address = "iqn.1991-05.com.microsoft:win1", "192.0.2.10/24"
     host.do(create("web", attached="host1"))
     page = show(host).go("volumes/web")
+    page.click(*ACCESS)
     page.click("Export")
     page.fill("Allowed initiators", "win1")
     page.find("[role=alert]", "win1")
@@ -475,6 +479,7 @@ def test_iscsi_export(host: SimulatedHost, show: Show) -> None:
     page.until("the address is removed", lambda: exported() == [((iqn,), "")])
     page.click("Stop export")
     page.click("Stop export")
+    page.click(*ACCESS)
     page.shows("Not exported")
     page.until("the export has stopped", lambda: not exported())
 
@@ -493,8 +498,8 @@ def test_create_dialog_shows_errors_and_keeps_its_input(host: SimulatedHost, sho
     page.shows("The volume fits.")
     page.fill("Name", "web")
     page.fill("Size", "20M")
-    page.click("Create")
     page.find("[role=alert]", "web")
+    page.find("[type=submit]:disabled")
     assert page.run("return document.querySelector('#field-size').value") == "20M"
     page.fill("Name", "web2")
     page.texts("[role=alert]", [])
@@ -508,7 +513,8 @@ def test_page_recovers_from_daemon_and_manager_outages(host: SimulatedHost, show
     page = shown.go("volumes")
     page.shows("Healthy")
     shown.stage.service.stop()
-    page.shows("vastskyd is not responding on this host", "Healthy")
+    page.shows("vastskyd is not responding on this host", "This data is out of date")
+    page.find(".stale button:disabled", "Create volume")
     shown.stage.service.start()
     page.hides("vastskyd is not responding on this host")
     host.do(lambda cluster: cluster.world.kill_daemon("host1", 3600))

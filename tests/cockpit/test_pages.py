@@ -5,6 +5,7 @@ import pytest
 
 from tests.cockpit.browser import Browser
 from tests.cockpit.conftest import Show
+from tests.cockpit.flow_fixtures import ACCESS, MORE
 from tests.cockpit.scripted_cluster import MOUNTED, ScriptedCluster, many
 from tests.dbus.fake_cluster import job
 from vastskyd.dbus.interface_types import Interface
@@ -21,7 +22,7 @@ HOSTILE = "<img src=x onerror=pwned=1>\"'`$0 $1&amp;\0\x1b[31m\u202eend" + "long
 SHOWN = "<img src=x onerror=pwned=1>"
 # Members that the page interprets, rather than displays.
 ENUMS = {"state", "health", "kind", "severity", "condition", "attachment", "layout", "transport"}
-PAGES = ("", "volumes", "disks", "hosts", "events")
+PAGES = ("", "volumes", "disks", "hosts", "jobs", "events")
 DETAIL_PAGES = ("volumes/data", "disks/d1", "hosts/m1")
 SERVICE_PAGES = ("shares", "objects", "backups")
 SERVICE_DETAILS = ("shares/data", "objects/media", "backups/nas", "volumes/db")
@@ -194,8 +195,7 @@ def test_refusal_is_refreshed_while_the_dialog_is_open(show: Show) -> None:
     cluster.refusals["v1"] = ConflictError("first reason")
     page = show(cluster).go("volumes/data")
     page.click("Detach", css=".card-header button")
-    page.click("Detach")
-    page.until("it was submitted", lambda: any(not each.dry_run for each in detaches(cluster)))
+    page.find("[type=submit]:disabled")
     page.find("[role=alert]", "first reason")
     cluster.refusals["v1"] = ConflictError("second reason")
     page.find("[role=alert]", "second reason")
@@ -403,7 +403,9 @@ def test_accessibility_rules(show: Show) -> None:
         page.find("main h2")
         _check_rules(page, place)
     page.run("location.hash = '/volumes/data'")
-    for name in ("Fail over", "Grow", "Standby hosts", "Clone", "Export"):
+    page.click(*MORE)
+    page.click(*ACCESS)
+    for name in ("Grow", "Standby hosts", "Clone", "Export"):
         page.click(name)
         page.find("dialog h2")
         _check_rules(page, name)

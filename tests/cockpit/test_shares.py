@@ -4,7 +4,7 @@ import pytest
 
 from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
-from tests.cockpit.flow_fixtures import create
+from tests.cockpit.flow_fixtures import ACCESS, create
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.nt_hash import nt_hash
@@ -24,11 +24,11 @@ def test_life_of_a_share(host: SimulatedHost, show: Show) -> None:
     page.fill("Name", "docs")
     page.fill("Size", "40M")
     page.fill("Floating IP address", "10.0.0.50/24")
-    page.fill("NFS client networks", "10.0.0.0/24,10.1.0.0/24")
+    page.fill("NFS client networks", "10.0.0.0/24(rw,async)")
     page.shows("Separate networks by spaces")
     page.fill("NFS client networks", "<b>all</b>")
     page.find("[role=alert]", "<b>all</b>")
-    page.fill("NFS client networks", "10.0.0.0/24, 10.1.0.0/24,ro")
+    page.fill("NFS client networks", "10.0.0.0/255.255.255.0(rw),10.1.0.0/24,ro")
     page.field("Serve over SMB").click()
     assert_command(
         page,
@@ -38,6 +38,9 @@ def test_life_of_a_share(host: SimulatedHost, show: Show) -> None:
     page.shows("Share docs", "Serving", "mount -t nfs -o hard 10.0.0.50:/ /mnt")
     page.shows("//10.0.0.50/docs", r"\\10.0.0.50\docs", "cannot log in until you add a user")
     page.find("tr", "10.1.0.0/24Read only")
+    page.find("dl div", "Free40.0 MiB")
+    page.find("button[aria-label='Copy: NFS']").click()
+    page.shows("Copied")
 
     page.click("Add user")
     page.fill("User name", "alice")
@@ -85,6 +88,7 @@ def test_an_existing_volume_is_shared(host: SimulatedHost, show: Show) -> None:
     host.do(lambda cluster: cluster.run_job(old))
     host.do(lambda cluster: cluster.ask(requests.UnshareVolume(volume="old"), requests.Done))
     page = show(host).go("volumes/old")
+    page.click(*ACCESS)
     page.click("Share over NFS or SMB")
     page.shows("Clients see only its directory")
     page.fill("Floating IP address", "10.0.0.52/24")
@@ -98,6 +102,7 @@ def test_an_existing_volume_is_shared(host: SimulatedHost, show: Show) -> None:
 def test_mounted_services_on_the_volume_page(host: SimulatedHost, show: Show) -> None:
     host.do(create("db", attached="host1"))
     page = show(host).go("volumes/db")
+    page.click(*ACCESS)
     page.click("Set up")
     page.fill("Floating IP address", "10.0.0.51/24")
     page.fill("Owner", "postgres")
@@ -113,5 +118,6 @@ def test_mounted_services_on_the_volume_page(host: SimulatedHost, show: Show) ->
     assert serving(host, "db").mount.owner == "postgres"
     page.click("Stop services")
     page.click("Stop services")
+    page.click(*ACCESS)
     page.shows("Set up", "iSCSI export")
     assert serving(host, "db") is None

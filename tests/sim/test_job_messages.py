@@ -11,7 +11,7 @@ from tests.sim.backups import BACK_UP, PASSWORD, URL, start_copying, write
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.hosts import maintain
 from tests.sim.fixtures.managers import set_managers
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.fixtures.volumes import attached, simulate
 from tests.sim.moves import add_disk
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -224,3 +224,22 @@ def test_queued_rebuilds_name_the_limit() -> None:
         assert any(message.startswith("copying to s4:") for message in seen), seen
 
     simulate(body, lambda: SimCluster(3))
+
+
+def test_a_blocked_rebuild_has_no_rate_or_estimate() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attached(cluster, head="h2")
+        started = await cluster.ask(requests.SetCopies(volume="v", copies=3))
+
+        async def job() -> Job:
+            return (await cluster.ask(requests.ShowJob(job=started.job.id))).jobs[0]
+
+        while (now := await job()).done_bytes < now.total_bytes // 2:
+            await asyncio.sleep(0.01)
+        cluster.world.power_cut("h2")
+        await asyncio.sleep(20)
+        now = await job()
+        assert now.message.startswith("waiting for h2")
+        assert (now.done_bytes > 0, now.rate_bytes, now.expected_end_s) == (True, 0, 0)
+
+    simulate(body, lambda: SimCluster(1))

@@ -51,6 +51,8 @@ def with_progress(context: PlanningContext, job: Job) -> Job:
     done_bytes = min(done_bytes, job.total_bytes)
     zeroing = _zeroing_rate(context, job)
     rate_bytes, expected_end_s = zeroing or _rate(context, job, done_bytes)
+    if "waiting for" in (job.message or message).partition(";")[0]:
+        rate_bytes, expected_end_s = 0, 0.0
     return msgspec.structs.replace(
         job,
         done_bytes=done_bytes,

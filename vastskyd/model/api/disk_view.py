@@ -3,6 +3,7 @@
 import msgspec
 
 from vastskyd.model.api.views import DiskView, SmartView
+from vastskyd.model.cluster.records import SERVING
 from vastskyd.model.cluster.smart import SmartReading
 from vastskyd.model.disk_selection import kernel_path
 from vastskyd.model.ids import DiskId, NodeId
@@ -20,7 +21,8 @@ CANDIDATE = "candidate"
 
 def disk_message(info: ManagerDiskInfo, *, file: str, slow: bool, wiping: bool) -> str:
     parts = [f"file {file}"] * bool(file) + [info.reason] * bool(info.reason)
-    parts += ["slow"] * slow + ["wiping freed extents"] * wiping
+    if info.state in SERVING:
+        parts += ["slow"] * slow + ["wiping freed extents"] * wiping
     return "; ".join((*parts, *info.warnings))
 
 
