@@ -53,6 +53,7 @@ class Indexes:
         self.volume_bytes = 0
         self.named: dict[str, VolumeId] = {}
         self.online: frozenset[DiskId] = frozenset()
+        self.slow_flush: frozenset[DiskId] = frozenset()
         self.scheduled: frozenset[VolumeId] = frozenset()
         self.auto_legs: frozenset[VolumeId] = frozenset()
         self.outside_class: frozenset[VolumeId] = frozenset()
@@ -161,6 +162,8 @@ class Indexes:
                 _move(self.disks_of, _disk_at(old), _disk_at(new))
                 is_online = isinstance(new, Disk) and new.state is DiskState.ONLINE
                 self.online = _with(self.online, disk.id, is_online)
+                is_slow = isinstance(new, Disk) and new.flush.slow
+                self.slow_flush = _with(self.slow_flush, disk.id, is_slow)
             case Volume() as volume:
                 before, after = (each if isinstance(each, Volume) else None for each in (old, new))
                 self._follow_volume(volume.id, before, after)

@@ -82,7 +82,7 @@ def _gains_from_write_back(context: PlanningContext, disk: Disk) -> bool:
 def flush_notes(context: PlanningContext) -> tuple[str, ...]:
     """Names one volume that write-back would speed up."""
     records = context.records
-    for disk in records.disks.values():
+    for disk in (records.disks[each] for each in sorted(records.indexes.slow_flush)):
         for extent in records.extents_on(disk.id) if _gains_from_write_back(context, disk) else ():
             volume = records.volumes.get(extent.volume)
             if volume and volume.cache is CacheMode.WRITE_THROUGH and not volume_obstacle(volume):
