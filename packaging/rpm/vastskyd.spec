@@ -279,6 +279,7 @@ done
 - Fix the loss of acknowledged writes on shared volumes and clones with QEMU 10
 - Fix corrupt and unverified backups; add backup verify --compare
 - Let volumes fail over from Linux 6.19 or later to older kernels
+- Add a CSI driver, standby volumes, volume compact and notifications
 - Restrict hosts that have only the storage role
 - Add virtual-hosted addresses, POST uploads, policies and Object Lock to S3
 
