@@ -72,6 +72,10 @@ def test_file_system_keeps_its_data_and_is_formatted_only_once(driver: Driver) -
     assert file.read_text() == "kept"
     with pytest.raises(OSError, match="Read-only"):
         file.unlink()
+    subprocess.run(("umount", "-N", str(driver.pid), use.target), check=True)  # as if fenced
+    assert use("NodeGetVolumeStats", volume_path=use.target).volume_condition.abnormal
+    with pytest.raises(PermissionError):
+        file.touch()
     use.stop()
     os.truncate(driver.folder / "files.img", 0)
     with pytest.raises(CallError, match="UNAVAILABLE: `e2fsck"):

@@ -115,7 +115,7 @@ def test_node_that_was_cut_off_cannot_write_and_recovers(site: Cluster) -> None:
     new.run("echo second >/mnt/v/file && sync -f /mnt/v")
     for network in "AB":
         old.restore(network)
-    eventually("it is fenced", lambda: "wreck" in old.run("dmsetup ls").stdout, 120)
+    eventually("it is unmounted", lambda: " /mnt/" not in old.run("cat /proc/mounts").stdout, 120)
     old.run("! echo stale | dd of=/mnt/v/file conv=fsync")
     assert csi(old, STATS)["volume_condition"]["abnormal"]
     csi(old, start()[1], refusal="not staged")

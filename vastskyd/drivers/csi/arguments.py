@@ -53,7 +53,7 @@ def access_of(capabilities: Sequence[Message]) -> Access:
     if shared and kinds != {BLOCK}:
         raise InvalidError(
             "a file system cannot be mounted on several nodes",
-            hint="use ReadWriteOnce, `volumeMode: Block`, or NFS with `vastskyctl share create`",
+            hint="use ReadWriteOnce, `volumeMode: Block`, or an NFS share",
         )
     return Access(kinds.pop(), shared)
 

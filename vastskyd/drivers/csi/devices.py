@@ -110,6 +110,9 @@ class Devices:
         if source is None:
             with suppress(FileExistsError):
                 os.mknod(path)
+        else:
+            # vastskyd unmounts a fenced volume. A restarted container must not write here instead.
+            await run(("chattr", "+i", str(path)), _READ_TIMEOUT_S, ok=(0, 1))
         flags = ("bind", "ro") if readonly else ("bind",)
         await self._mount(str(source or self._device(volume)), path, "none", flags)
         self.hold_published()
@@ -122,6 +125,11 @@ class Devices:
         if mount := self.mount_at(path):
             await run(("umount", "--no-canonicalize", mount.point), _MOUNT_TIMEOUT_S)
         self.hold_published()
+
+    async def unbind(self, path: Path) -> None:
+        await self.unmount(path)
+        if os.path.isdir(path):  # noqa: ASYNC240 - it is on the node's own disk
+            await run(("chattr", "-i", str(path)), _READ_TIMEOUT_S, ok=(0, 1))
 
     async def grow(self, volume: str) -> None:
         """Grows the volume's file system, if that is mounted for writing."""

@@ -113,14 +113,14 @@ class Node:
 
     async def unpublish(self, request: Message) -> None:
         target = _path(request.target_path)
-        await self._devices.unmount(target)
+        await self._devices.unbind(target)
         if target.is_dir():
             target.rmdir()
         elif target.is_file() and not target.stat().st_size:
             target.unlink()
 
     async def stats(self, request: Message) -> Fields:
-        if self._devices.is_fenced(Path(request.volume_path)):
+        if self._is_lost(Path(request.volume_path)):
             return _FAILED
         name, path = request.volume_id, self._mounted(request)
         local = await self._host.ask(requests.ShowLocal(), views.LocalView)
@@ -129,6 +129,9 @@ class Node:
             return _FAILED
         usage = await asyncio.to_thread(self._usage, name, path)
         return {"usage": usage, **catalog.condition(volume.state, "active", volume.message)}
+
+    def _is_lost(self, path: Path) -> bool:
+        return self._devices.is_fenced(path) if self._devices.mount_at(path) else path.is_dir()
 
     def _usage(self, name: str, path: Path) -> list[Fields]:
         if path.is_block_device():
