@@ -249,6 +249,7 @@ done
 %license LICENSE
 %{_bindir}/vastsky-csi
 %{_unitdir}/vastsky-csi.service
+%{_datadir}/vastsky/
 %{_mandir}/man8/vastsky-csi.8*
 
 %files -n vastsky-libvirt

@@ -15,6 +15,7 @@ FEATURES = {
         "apart/test_site_lab.py",
     ],
     "virtual machines": ["apart/test_libvirt_lab.py"],
+    "Kubernetes and Nomad": ["apart/test_csi_lab.py"],
     "Encryption at rest": ["apart/test_site_lab.py"],
     "backups": ["apart/test_site_lab.py"],
     "TLS by default; NBD, iSCSI or NVMe/TCP between hosts; iSCSI export": [

@@ -1,0 +1,35 @@
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata: {name: csi.vastsky.org}
+spec:
+  attachRequired: false  # staging attaches, and fences a dead node
+  podInfoOnMount: true  # I/O limits need the pod's UID
+  fsGroupPolicy: File
+{{- with .Values.storageClass }}
+{{- if .name }}
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata:
+  name: {{ quote .name }}
+  annotations:
+    storageclass.kubernetes.io/is-default-class: {{ quote .default }}
+provisioner: csi.vastsky.org
+reclaimPolicy: {{ .reclaimPolicy }}
+allowVolumeExpansion: true
+volumeBindingMode: WaitForFirstConsumer
+parameters:
+  {{- range $name, $value := .parameters }}
+  {{- /* toJson keeps large numbers out of exponent notation. */}}
+  {{ $name }}: {{ toJson $value | trimAll "\"" | quote }}
+  {{- end }}
+{{- end }}
+{{- end }}
+{{- if .Capabilities.APIVersions.Has "snapshot.storage.k8s.io/v1" }}
+---
+apiVersion: snapshot.storage.k8s.io/v1
+kind: VolumeSnapshotClass
+metadata: {name: vastsky}
+driver: csi.vastsky.org
+deletionPolicy: Delete
+{{- end }}

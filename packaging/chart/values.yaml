@@ -1,0 +1,20 @@
+# kubelet's --root-dir.
+kubeletDir: /var/lib/kubelet
+# Selects the nodes that run vastsky-csi.
+nodeSelector: {}
+# Instances of the controller. One is active at a time.
+replicas: 2
+
+storageClass:
+  # Empty for no StorageClass.
+  name: vastsky
+  default: false
+  reclaimPolicy: Delete
+  # See vastsky-csi(8).
+  parameters: {}
+
+images:
+  provisioner: registry.k8s.io/sig-storage/csi-provisioner:v6.3.0
+  resizer: registry.k8s.io/sig-storage/csi-resizer:v2.2.1
+  snapshotter: registry.k8s.io/sig-storage/csi-snapshotter:v8.6.0
+  registrar: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.17.0
