@@ -68,7 +68,7 @@ def test_the_same_key_twice_is_done_once_also_by_the_next_manager() -> None:
         with pytest.raises(InvalidError, match="printable"):
             await cluster.ask(requests.RemoveNode(node=NodeId("h2"), idempotency_key="x" * 129))
         removed = requests.RemoveNode(node=NodeId("h2"), idempotency_key="k2")
-        assert await cluster.ask(removed) == await cluster.ask(removed) == requests.Done()
+        assert [(await cluster.ask(removed)).changed for _ in range(2)] == [True, False]
 
     simulate(body, lambda: SimCluster(3))
 

@@ -1,5 +1,6 @@
 """`volume serve` changes only what it is given, and refuses addresses that cannot work."""
 
+import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
@@ -40,7 +41,7 @@ def test_repeated_serve_keeps_what_is_not_given() -> None:
         record = cluster.state_of("w")
         for initiators in ((IQN,), ()):
             again = requests.ServeVolume(volume="w", initiators=initiators)
-            assert await cluster.ask(again) == first
+            assert await cluster.ask(again) == msgspec.structs.replace(first, changed=False)
             assert cluster.state_of("w").serving == record.serving
         assert await cluster.ask(requests.ServeVolume(volume="w", initiators=(OTHER,))) == first
         view = await cluster.volume("w")

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
@@ -38,7 +39,9 @@ def test_a_served_volume_moves_to_another_head() -> None:
         await cluster.ask(requests.FailoverVolume(volume="v", head=NodeId("h2")))
         await cluster.until("h2 serves it", 30, lambda: _is(served_on(cluster, "h2") == (IQN,)))
         await cluster.until("h1 does not", 30, lambda: _is(not served_on(cluster, "h1")))
-        assert await serve(cluster, address=ADDRESS) == found
+        assert await serve(cluster, address=ADDRESS) == msgspec.structs.replace(
+            found, changed=False
+        )
         await cluster.ask(requests.StopServing(volume="v"))
         await cluster.until("nobody does", 10, lambda: _is(not served_on(cluster, "h2")))
         await at_the_end(cluster, "h2")

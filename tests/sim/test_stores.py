@@ -86,7 +86,7 @@ REFUSED = [
     ({"size_bytes": MIB}, InvalidError, "too small for a set"),
     ({"index_size_bytes": -1}, InvalidError, "too small for an index"),
     ({"size_bytes": 2 * GIB}, NoSpaceError, None),
-    ({"copies": 0}, InvalidError, "0 copies"),
+    ({"copies": 6}, InvalidError, "6 copies"),
     ({"locations": 0}, InvalidError, "0 locations"),
     ({"locations": 2, "standby": ()}, ConflictError, "as many racks"),
     ({"dns_names": ("*.example.com",)}, InvalidError, "not a DNS name"),

@@ -5,7 +5,7 @@ from typing import Final
 
 from vastskyd.manager.commands import jobs
 from vastskyd.manager.commands.managers import cancel_change
-from vastskyd.manager.commands.nodes import follow_node
+from vastskyd.manager.commands.nodes import follow_node, node_progress
 from vastskyd.manager.derived import job_progress as progress
 from vastskyd.manager.derived.job_progress import of_volume
 from vastskyd.manager.rules.attachment.states import refuse_detach
@@ -65,7 +65,7 @@ JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
         "copying a clone cannot be cancelled; delete the clone instead",
     ),
     JobKind.NODE: JobType(
-        lambda _, job: (0, f"waiting for {job.about} to apply its settings"),
+        node_progress,
         "a change of a node cannot be cancelled; set the previous rack and roles again",
         follow_node,
     ),

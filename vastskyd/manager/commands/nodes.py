@@ -85,6 +85,11 @@ def _role_obstacle(context: PlanningContext, node: NodeId, role: Role) -> str:
     return "wait until its backups end and its former volumes are closed" if is_busy else ""
 
 
+def node_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
+    is_online = context.node_status[NodeId(job.subject)].online
+    return 0, f"waiting for {job.about}{'' if is_online else ', which is unreachable'}"
+
+
 def follow_node(context: PlanningContext, job: Job) -> None:
     if context.node_status[node := NodeId(job.subject)].current:
         context.end_job(job, "")
