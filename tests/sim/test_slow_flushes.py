@@ -104,6 +104,22 @@ def test_other_disks_are_mapped_directly(traits):
     run(body, **traits)
 
 
+def test_swap_on_a_volume_maps_own_legs_directly():
+    async def body(cluster):
+        host = await attached(cluster)
+        (media,) = host.media
+        media.may_hold_swap = True
+        for tag in range(1, SCAN_S):
+            await asyncio.wait_for(host.write("v", 1, tag), 5)
+            await asyncio.sleep(1)
+        assert await is_direct(cluster)
+        assert media.cache is None
+        assert await cluster.redundant()
+        assert "leg-lost" not in await cluster.events()
+
+    run(body)
+
+
 def test_single_host_maps_its_disks_directly():
     async def body(cluster):
         await attached(cluster, "n1")

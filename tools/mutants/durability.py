@@ -41,6 +41,13 @@ _FLAGS = ('struct.pack("=Q", connection.server_flags)', 'struct.pack("=Q", 1)')
 
 MUTANTS = (
     mutant(
+        "swap-through-own-server",
+        "a head swaps through its own export server",
+        "vastskyd/storage/enrolled_disks.py",
+        (" or block.may_hold_swap", ""),
+        "tests/sim/test_slow_flushes.py::test_swap_on_a_volume_maps_own_legs_directly",
+    ),
+    mutant(
         "parity-cache-restored",
         "a disk's cache is enabled when a head maps its parity leg again",
         "vastskyd/storage/write_caches.py",

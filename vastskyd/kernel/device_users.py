@@ -7,9 +7,11 @@ from pathlib import Path
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.mounts import mount_points
+from vastskyd.model.device_names import UUID_PREFIX
 from vastskyd.model.errors import DeviceError, NotFoundError
 
 _PROC = Path("/proc")
+_BY_NUMBER = Path("/sys/dev/block")
 
 # A busy host has hundreds of thousands of open files, so the search for processes is limited.
 SCAN_TIMEOUT_S = 2.0
@@ -71,9 +73,35 @@ def _holders(kernel_name: str) -> Iterator[str]:
         yield f"held by {holder}" + (f" ({name})" if name else "")
 
 
+def may_swap_to_volume() -> bool:
+    """Returns whether any swap area is on a volume, or on a device that cannot be determined."""
+    for path in _swap_paths():
+        try:
+            status = os.stat(f"{_PROC}/1/root{path}")
+        except OSError:
+            return True
+        number = status.st_rdev or status.st_dev
+        if _may_be_on_volume(_BY_NUMBER / f"{os.major(number)}:{os.minor(number)}"):
+            return True
+    return False
+
+
+def _may_be_on_volume(device: Path) -> bool:
+    disk = sysfs.whole(device)
+    return (
+        not disk.exists()
+        or (disk / "loop").exists()
+        or (sysfs.attribute(disk / "dm" / "uuid") or "").startswith(UUID_PREFIX)
+        or any(map(_may_be_on_volume, disk.glob("slaves/*")))
+    )
+
+
+def _swap_paths() -> list[str]:
+    return [line.split()[0] for line in (sysfs.attribute(_PROC / "swaps") or "").splitlines()[1:]]
+
+
 def _swaps(kernel_name: str) -> Iterator[str]:
-    for line in (sysfs.attribute(_PROC / "swaps") or "").splitlines()[1:]:
-        device = line.split()[0]
+    for device in _swap_paths():
         try:
             if sysfs.kernel_name(device) == kernel_name:
                 yield "used as swap"

@@ -88,10 +88,12 @@ class EnrolledDisk:
     @property
     def flush(self) -> FlushProfile:
         """The kernel merges the flushes of durable writes only without FUA (block/blk-flush.c).
-        Partitions and loop devices keep their cache even if they are mapped directly."""
+        Partitions and loop devices keep their cache even if they are mapped directly. Swap must
+        not wait for a local export server, which needs memory to complete a write."""
         measured, block = self.description.flush, self.block
         slow = measured.slow and block.has_cache
-        keeps_cache = slow and not (block.fua or block.partition or block.file)
+        is_direct = block.fua or block.partition or block.file or block.may_hold_swap
+        keeps_cache = slow and not is_direct
         return FlushProfile(latency_us=measured.latency_us, slow=slow, keeps_cache=keeps_cache)
 
 

@@ -11,12 +11,13 @@ pytestmark = pytest.mark.lab
 
 HEAD, DISK, DEVICE = "head2", "nvme0", "/dev/vastsky/own"
 SERVER = f"/proc/$(systemctl show -P MainPID vastsky-export@{HEAD})"
+CACHE_TYPE = f"/sys/block/$(lsblk -dno KNAME /dev/disk/by-id/virtio-{HEAD}-{DISK})/cache_type"
 PF_MEMALLOC_NOIO = 0x80000  # include/linux/sched.h
-# Takes all available memory, and then dirties more in a file.
+# Takes all available memory but for argv[1] MiB, and then dirties more in a file.
 PRESSURE = """
-import os, re
+import os, re, sys
 available_kib = int(re.search(r"MemAvailable: +(\\d+)", open("/proc/meminfo").read())[1])
-held = [b"x" * (1 << 20) for _ in range(available_kib // 1024)]
+held = [b"x" * (1 << 20) for _ in range(available_kib // 1024 - int(sys.argv[1]))]
 with open("/mnt/dirty", "wb") as file:
     file.writelines(held[:32])
     os.fsync(file.fileno())
@@ -38,11 +39,9 @@ def test_memory_pressure_reboot_and_power_cut(lab_template, debs):
         head.run(f"grep -E '^CapPrm:\\s+0+$' {SERVER}/status")
 
         head.run(f"mkfs.ext4 -q {DEVICE} && mount {DEVICE} /mnt", 90)
-        head.run("mkswap /dev/vastsky/swap && swapon /dev/vastsky/swap", 90)
         writer = Writer(head, "/mnt/blocks", "own", size=4 * MIB).begin()
         writer.goes_on()
-        head.run(["python3", "-c", PRESSURE], 300)
-        head.run("grep '^pswpout [1-9]' /proc/vmstat && swapoff /dev/vastsky/swap", 120)
+        head.run(["python3", "-c", PRESSURE, "24"], 120)
         writer.end()
         assert not head.disk_cache(DISK).counts().forced_writes
 
@@ -57,6 +56,16 @@ def test_memory_pressure_reboot_and_power_cut(lab_template, debs):
         cluster.power_on(HEAD)
         mount_and_verify(cluster, writer)
         assert "no difference" in cluster.ctl("volume scrub own", 180).stdout
+
+        cluster.healthy("swap", limit_s=180)
+        writer.begin().goes_on()
+        head.run("mkswap /dev/vastsky/swap && swapon /dev/vastsky/swap", 90)
+        head.run(f"until grep -q through {CACHE_TYPE}; do sleep 1; done", 90)
+        writer.goes_on()
+        head.run(["python3", "-c", PRESSURE, "0"], 120)
+        head.run("grep '^pswpout [1-9]' /proc/vmstat && swapoff /dev/vastsky/swap", 120)
+        writer.end()
+        writer.verify()
 
 
 def mount_and_verify(cluster, writer):
