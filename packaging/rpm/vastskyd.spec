@@ -98,6 +98,17 @@ several storage servers and rebuilt automatically after a failure.
 This package contains the Container Storage Interface driver, which provides
 volumes to Kubernetes and Nomad. Install it on every node.
 
+%package -n vastsky-proxmox
+Summary:        Cluster block storage: Proxmox VE plugin
+AutoReq:        no
+Requires:       vastskyd = %{version}-%{release}
+
+%description -n vastsky-proxmox
+Vastsky turns the disks of ordinary servers into logical volumes, mirrored over
+several storage servers and rebuilt automatically after a failure.
+
+This package contains a preview of the storage plugin for Proxmox VE 9.
+
 %package -n vastsky-libvirt
 Summary:        Cluster block storage: libvirt hook
 Requires:       python3-vastskyd = %{version}-%{release}
@@ -251,6 +262,11 @@ done
 %{_unitdir}/vastsky-csi.service
 %{_datadir}/vastsky/
 %{_mandir}/man8/vastsky-csi.8*
+
+%files -n vastsky-proxmox
+%license LICENSE
+%doc docs/guide/proxmox.md
+%{_datadir}/perl5/PVE/
 
 %files -n vastsky-libvirt
 %license LICENSE

@@ -53,6 +53,7 @@ def all_debs(debs: tuple[Path, ...]) -> tuple[Path, ...]:
         "cockpit-vastsky_*.deb",
         "vastsky-objects_*.deb",
         "vastsky-libvirt_*.deb",
+        "vastsky-proxmox_*.deb",
         "vastsky-csi_*.deb",
     )
     return (*debs, *(deb for pattern in optional for deb in debs[0].parent.glob(pattern)))

@@ -160,7 +160,7 @@ def test_dbus_man_page_is_complete(debs: tuple[Path, ...]) -> None:
 
 
 def test_split_packages_break_and_replace_the_old_one(packages: dict[str, Package]) -> None:
-    for name in packages.keys() - {"vastskyd", PAGES, OBJECTS, CSI, HOOK}:
+    for name in packages.keys() - {"vastskyd", "vastsky-proxmox", PAGES, OBJECTS, CSI, HOOK}:
         fields = packages[name].fields
         assert fields["Breaks"] == fields["Replaces"] == f"vastskyd (<< {SPLIT})"
 

@@ -40,7 +40,7 @@ def test_rpmlint_finds_nothing(rpms: tuple[Path, ...]) -> None:
     sources = rpms[0].parent.glob("*.src.rpm")
     config = SPEC.with_name("rpmlint-outside-fedora.toml")
     said = tool("rpmlint", "--config", config, *rpms, *sources, SPEC, may_fail=True)
-    assert "8 packages and 1 specfiles checked" in said
+    assert f"{len(rpms) + 1} packages and 1 specfiles checked" in said
     found = re.findall(r"^\S+ [EW]: .*$", said, re.M)
     if said.count("rpmlint: 2.4."):
         found = [line for line in found if WRONG not in line]

@@ -1,0 +1,223 @@
+# The storage type "vastsky" of Proxmox VE 9. The disk STORAGE:NAME is the volume STORAGE-NAME.
+package PVE::Storage::Custom::VastskyPlugin;
+
+use v5.36;
+
+use JSON qw(decode_json);
+use List::Util qw(min);
+use PVE::Tools;
+
+use base qw(PVE::Storage::Plugin);
+
+my $QUERY_S = 5; # pvestatd polls all storages in turn, every 10 s
+my $CHANGE_S = 50; # the storage lock expires after 60 s
+my $JOB_S = 600;
+my $DISK = qr/(vm|base)-([0-9]+)-[A-Za-z0-9._-]+/;
+
+push @PVE::Storage::Plugin::SHARED_STORAGE, 'vastsky';
+
+my sub run ($limit_s, @command) {
+    my ($output, @errors) = ('');
+    eval {
+        PVE::Tools::run_command(
+            \@command,
+            timeout => $limit_s,
+            outfunc => sub ($line, @) { $output .= $line },
+            errfunc => sub ($line, @) { push @errors, $line },
+        );
+    };
+    die 'vastsky: ' . (join('; ', @errors) || $@ =~ s/\n\z//r) . "\n" if $@;
+    return ($output =~ /\A(.*)\z/s)[0]; # Proxmox's daemons run in taint mode
+}
+
+my sub ctl ($limit_s, @arguments) {
+    return decode_json(run($limit_s, 'vastskyctl', @arguments, '--json'));
+}
+
+my sub attachment (@arguments) {
+    run($JOB_S, qw(/usr/bin/python3 -I -m vastskyd.drivers.proxmox), @arguments);
+    return 1;
+}
+
+my sub volume ($storeid, $volname, $snapshot = undef) {
+    my (undef, $name) = __PACKAGE__->parse_volname($volname);
+    return "$storeid-$name" unless $snapshot;
+    # Proxmox's internal snapshots begin with an underscore, and none begins with a digit.
+    return "$storeid-$name\@" . $snapshot =~ s/\A_/0_/r;
+}
+
+my sub views ($storeid, @filter) {
+    return ctl($QUERY_S, qw(volume list), "--label=proxmox=$storeid", @filter)->{volumes}->@*;
+}
+
+my sub view ($storeid, $volname) {
+    my $name = volume($storeid, $volname);
+    my ($view) = grep { $_->{name} eq $name } views($storeid, "--match=$name");
+    return $view;
+}
+
+my sub settings ($scfg, @names) {
+    return map { "--$_=" . $scfg->{"vastsky-$_"} } grep { $scfg->{"vastsky-$_"} } @names;
+}
+
+# Proxmox warns about any version but its own.
+sub api { return min(PVE::Storage::APIVER(), 15) }
+
+sub type { return 'vastsky' }
+
+sub plugindata {
+    return {
+        content => [{ images => 1, rootdir => 1 }, { images => 1 }],
+        format => [{ raw => 1 }, 'raw'],
+        'sensitive-properties' => {},
+    };
+}
+
+# All plugins share one namespace, and a duplicate stops pvesm.
+sub properties {
+    return {
+        'vastsky-copies' =>
+            { description => 'Number of replicas.', type => 'integer', minimum => 1, maximum => 5 },
+        'vastsky-class' =>
+            { description => 'Disk class.', type => 'string', pattern => '[a-z0-9][a-z0-9-]{0,31}' },
+        'vastsky-cache' =>
+            { description => 'Cache mode.', type => 'string', enum => [qw(write-through write-back)] },
+    };
+}
+
+sub options {
+    my @names = (keys properties()->%*, qw(nodes disable content bwlimit shared));
+    return { map { $_ => { optional => 1 } } @names };
+}
+
+sub on_add_hook ($class, $storeid, $scfg, @) {
+    my $lvm = eval { run($QUERY_S, qw(lvmconfig devices)) } // '';
+    warn "LVM may activate the contents of guests' disks: set global_filter on each node,"
+        . " as in /usr/share/doc/vastskyd/guide/proxmox.md\n"
+        if $lvm !~ /vastsky-guest|use_devicesfile=1/;
+    return;
+}
+
+sub activate_storage { return 1 }
+
+sub get_identity { return ctl($QUERY_S, 'status')->{cluster} }
+
+sub status ($class, $storeid, $scfg, @) {
+    my $status = ctl($QUERY_S, 'status');
+    my $copies = $scfg->{'vastsky-copies'} || $status->{default_copies};
+    return ((map { int($status->{"${_}_bytes"} / $copies) } qw(capacity free used)), 1);
+}
+
+sub parse_volname ($class, $volname) {
+    my ($name, $kind, $vmid) = $volname =~ /\A($DISK)\z/
+        or die "invalid disk name '$volname': use vm-ID-NAME\n";
+    return ('images', $name, $vmid, undef, undef, $kind eq 'base', 'raw');
+}
+
+sub path ($class, $scfg, $volname, $storeid, $snapshot = undef, @) {
+    my $path = '/dev/vastsky/' . volume($storeid, $volname, $snapshot);
+    return wantarray ? ($path, ($class->parse_volname($volname))[2, 0]) : $path;
+}
+
+sub list_images ($class, $storeid, $scfg, $vmid = undef, $vollist = undef, @) {
+    my @images;
+    for my $view (views($storeid)) {
+        my ($name, undef, $owner) = $view->{name} =~ /\A\Q$storeid\E-($DISK)\z/ or next;
+        my $volid = "$storeid:$name";
+        next if $vollist ? !grep { $_ eq $volid } @$vollist : defined $vmid && $owner ne $vmid;
+        push @images, { volid => $volid, vmid => $owner, format => 'raw', size => $view->{size_bytes} };
+    }
+    return \@images;
+}
+
+sub volume_size_info ($class, $scfg, $storeid, $volname, @) {
+    my $view = view($storeid, $volname) or die "disk '$storeid:$volname' does not exist\n";
+    my $size = $view->{size_bytes};
+    return wantarray ? ($size, 'raw', min($size, $view->{space_used_bytes}), undef) : $size;
+}
+
+sub alloc_image ($class, $storeid, $scfg, $vmid, $format, $name, $kib, @) {
+    die "unsupported format '$format': use raw\n" if $format ne 'raw';
+    die "invalid disk name '$name': use vm-$vmid-NAME\n" if $name && $name !~ /\Avm-$vmid-/;
+    $name ||= $class->find_free_diskname($storeid, $scfg, $vmid);
+    my @options = (qw(--for-guest --shared --thin), settings($scfg, qw(copies class cache)));
+    my $volume = volume($storeid, $name);
+    ctl($CHANGE_S, qw(volume create), $volume, "${kib}K", "--label=proxmox=$storeid", @options);
+    return $name;
+}
+
+sub free_image ($class, $storeid, $scfg, $volname, @) {
+    my $view = view($storeid, $volname) or return;
+    attachment('vacate', $view->{name});
+    ctl($CHANGE_S, qw(volume delete --yes --no-wait), $view->{name});
+    return;
+}
+
+# The clone becomes independent, so its name does not refer to the template.
+sub clone_image ($class, $scfg, $storeid, $volname, $vmid, $snapshot = undef, @) {
+    my $name = $class->find_free_diskname($storeid, $scfg, $vmid);
+    my @volumes = (volume($storeid, $volname, $snapshot), volume($storeid, $name));
+    ctl($CHANGE_S, qw(volume clone), @volumes, "--label=proxmox=$storeid");
+    return $name;
+}
+
+sub rename_volume ($class, $scfg, $storeid, $volname, $vmid, $name = undef, @) {
+    $name ||= $class->find_free_diskname($storeid, $scfg, $vmid);
+    ctl($CHANGE_S, qw(volume rename), volume($storeid, $volname), volume($storeid, $name));
+    return "$storeid:$name";
+}
+
+sub create_base ($class, $storeid, $scfg, $volname, @) {
+    (my $name = $volname) =~ s/\Avm-/base-/ or die "'$volname' is a template already\n";
+    $class->rename_volume($scfg, $storeid, $volname, undef, $name);
+    return $name;
+}
+
+sub activate_volume ($class, $storeid, $scfg, $volname, $snapshot = undef, @) {
+    my $is_read_only = $snapshot || $volname =~ /\Abase-/;
+    my $operation = $is_read_only ? 'share' : $ENV{PVE_MIGRATED_FROM} ? 'migrate' : 'claim';
+    return attachment($operation, split /@/, volume($storeid, $volname, $snapshot));
+}
+
+sub deactivate_volume ($class, $storeid, $scfg, $volname, $snapshot = undef, @) {
+    return attachment('release', split /@/, volume($storeid, $volname, $snapshot));
+}
+
+sub volume_resize ($class, $scfg, $storeid, $volname, $bytes, $running = 0, $snapshot = undef, @) {
+    die "a snapshot cannot be resized\n" if $snapshot;
+    ctl($JOB_S, qw(volume grow), volume($storeid, $volname), "${bytes}B");
+    return 1;
+}
+
+sub volume_snapshot ($class, $scfg, $storeid, $volname, $snapshot, @) {
+    ctl($JOB_S, qw(snapshot create), volume($storeid, $volname, $snapshot));
+    return;
+}
+
+sub volume_snapshot_delete ($class, $scfg, $storeid, $volname, $snapshot, @) {
+    $class->deactivate_volume($storeid, $scfg, $volname, $snapshot);
+    ctl($CHANGE_S, qw(snapshot delete --yes --if-exists), volume($storeid, $volname, $snapshot));
+    return;
+}
+
+sub volume_snapshot_rollback ($class, $scfg, $storeid, $volname, $snapshot, @) {
+    my $old = view($storeid, $volname) or die "disk '$storeid:$volname' does not exist\n";
+    attachment('vacate', $old->{name});
+    my $new = ctl($CHANGE_S, qw(snapshot rollback --yes), volume($storeid, $volname, $snapshot));
+    # Proxmox does not know the snapshot of the previous contents, and would never delete it.
+    my %existed = map { $_->{name} => 1 } $old->{snapshots}->@*;
+    for my $name (grep { /\Abefore-/ && !$existed{$_} } map { $_->{name} } $new->{snapshots}->@*) {
+        ctl($CHANGE_S, qw(snapshot delete --yes), "$old->{name}\@$name");
+    }
+    return;
+}
+
+sub volume_has_feature ($class, $scfg, $feature, $storeid, $volname, $snapshot = undef, @) {
+    my @features =
+        $snapshot ? qw(clone copy)
+        : $volname =~ /\Abase-/ ? qw(clone copy sparseinit)
+        : qw(copy rename snapshot sparseinit template);
+    return scalar grep { $_ eq $feature } @features;
+}
+
+1;

@@ -1,0 +1,70 @@
+# Calls the plugin as Proxmox VE does, with a fake base class. Run by test_proxmox.py.
+use v5.36;
+use IPC::Open3;
+use JSON::PP;
+use Symbol;
+use Test::More;
+
+my ($python, $calls) = @ARGV;
+$INC{$_} = 1 for qw(JSON.pm PVE/Tools.pm PVE/Storage/Plugin.pm);
+sub JSON::import { *{ qualify_to_ref('decode_json', scalar caller) } = \&decode_json }
+
+sub PVE::Storage::Plugin::find_free_diskname ($class, $storeid, $scfg, $vmid) {
+    return "vm-$vmid-disk-" . $class->list_images($storeid, $scfg, $vmid)->@*;
+}
+
+sub PVE::Tools::run_command ($command, %options) {
+    my @command = @$command;
+    # Simulated volumes have no devices.
+    my $program = 'from vastskyd.drivers.proxmox import *; LocalHost.has_device = bool; exit(main())';
+    splice @command, 0, 4, $python, '-c', $program if $command[0] =~ /python/;
+    $options{timeout} or die 'no time limit';
+    $calls++;
+    my $pid = open3(my $in, my $out, my $err = gensym, @command);
+    for my $line (<$out>) { $options{outfunc}->($line) }
+    for my $line (<$err>) { $options{errfunc}->($line) }
+    waitpid $pid, 0;
+    die "exit status $?\n" if $?;
+}
+
+sub show ($name) { return decode_json(scalar qx(vastskyctl volume show s-$name --json)) }
+
+require './packaging/proxmox/VastskyPlugin.pm';
+my ($plugin, $scfg) = ('PVE::Storage::Custom::VastskyPlugin', { 'vastsky-copies' => 2 });
+
+my $disk = $plugin->alloc_image('s', $scfg, 100, 'raw', undef, 528);
+$calls = 0;
+is_deeply $plugin->list_images('s', $scfg),
+    [{ volid => 's:vm-100-disk-0', vmid => 100, format => 'raw', size => 528 << 10 }];
+cmp_ok(($plugin->status('s', $scfg))[1], '>', 0);
+is $calls, 2, 'one call each';
+eval { $plugin->alloc_image('s', $scfg, 100, 'raw', $disk, 528) };
+like $@, qr/already/;
+
+$plugin->activate_volume('s', $scfg, $disk);
+my $me = show($disk)->{head};
+$plugin->deactivate_volume('s', $scfg, $disk);
+my ($other) = grep { $_->{id} ne $me && "@{$_->{roles}}" =~ /head/ }
+    decode_json(scalar qx(vastskyctl node list --json))->{nodes}->@*;
+qx(vastskyctl volume attach s-$disk $other->{id});
+{
+    local $ENV{PVE_MIGRATED_FROM} = $other->{id};
+    $plugin->activate_volume('s', $scfg, $disk);
+}
+is scalar show($disk)->{users}->@*, 2, 'both hosts have a migrating disk';
+
+$plugin->volume_resize($scfg, 's', $disk, 16 << 20);
+is scalar $plugin->volume_size_info($scfg, 's', $disk), 16 << 20;
+$plugin->volume_snapshot($scfg, 's', $disk, $_) for qw(a before-a);
+$plugin->activate_volume('s', $scfg, $disk, 'a');
+my $view = show($disk);
+is "$view->{head} $view->{snapshots}[0]{device}", "$me " . $plugin->path($scfg, $disk, 's', 'a');
+$plugin->volume_snapshot_rollback($scfg, 's', $disk, 'a');
+$plugin->volume_snapshot_delete($scfg, 's', $disk, 'a');
+is_deeply [map { $_->{name} } show($disk)->{snapshots}->@*], ['before-a'];
+
+my $clone = $plugin->clone_image($scfg, 's', $plugin->create_base('s', $scfg, $disk), 101);
+ok show($clone)->{shared};
+$plugin->free_image('s', $scfg, $clone);
+is_deeply [map { $_->{volid} } $plugin->list_images('s', $scfg)->@*], ['s:base-100-disk-0'];
+done_testing;

@@ -1,0 +1,60 @@
+"""Attaches and detaches volumes for the Proxmox VE plugin: OPERATION VOLUME [SNAPSHOT]."""
+
+import asyncio
+import sys
+from contextlib import suppress
+
+from vastskyd.cli import exit_codes
+from vastskyd.cli.client import Client
+from vastskyd.cli.output.text import say
+from vastskyd.drivers import claims
+from vastskyd.drivers.local_host import LocalHost
+from vastskyd.model.api import requests, views
+from vastskyd.model.errors import NotFoundError, VastskyError
+
+
+async def handle(host: claims.Host, operation: str, volume: str, snapshot: str = "") -> None:
+    match operation:
+        case "claim" | "migrate" | "share":
+            await claims.claim(
+                host, volume, migrating=operation == "migrate", beside=operation == "share"
+            )
+            if snapshot:
+                await _attach_snapshot(host, volume, snapshot)
+        case "release" if snapshot:  # its guest may still need the volume
+            with suppress(NotFoundError):
+                request = requests.DetachSnapshot(volume=volume, snapshot=snapshot)
+                await claims.complete(host, request, f"{volume}@{snapshot} was not detached")
+        case "release":
+            await claims.release(host, [volume], wait=True)
+        case "vacate":  # a claim removes idle attachments, and fences dead hosts
+            if claims.holders_of(await _view(host, volume)):
+                await claims.claim(host, volume)
+                await claims.detach(host, volume)
+
+
+async def _view(host: claims.Host, volume: str) -> views.VolumeView:
+    request = requests.ListVolumes(volume=volume, brief=True)
+    return (await host.ask(request, views.VolumeList)).volumes[0]
+
+
+async def _attach_snapshot(host: claims.Host, volume: str, snapshot: str) -> None:
+    """A snapshot has its device only on the volume's head."""
+    me, failure = await host.name(), f"{volume}@{snapshot} was not attached"
+    if (await _view(host, volume)).head != me:
+        await claims.complete(host, requests.MoveVolume(volume=volume, head=me), failure)
+    await claims.complete(host, requests.AttachSnapshot(volume=volume, snapshot=snapshot), failure)
+
+
+def main() -> int:
+    try:
+        with Client() as client:
+            asyncio.run(handle(LocalHost(client), *sys.argv[1:]))
+    except VastskyError as error:
+        say("; ".join(filter(None, (error.message, error.hint))), err=True)
+        return exit_codes.exit_code(error)
+    return exit_codes.OK
+
+
+if __name__ == "__main__":
+    sys.exit(main())
