@@ -86,7 +86,7 @@ AREAS = {
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),
     "systemd": Area(
         "units/ vastskyd/node/ vastskyd/program.py kernel/call_ shutdown.py local_attach.py",
-        "/test_units_ /test_mounts_ /test_cluster_",
+        "/test_units_ /test_mounts_ /test_monitoring_ /test_cluster_",
     ),
     "packages": Area("packaging/ pyproject.toml vastskyd/install/", "tests/packages/"),
     "upgrade": Area("vastskyd/model/ vastskyd/peers/ tools/releases/", "/test_upgrade_"),

@@ -31,6 +31,7 @@ class Host:
             (self.top / directory).mkdir(parents=True)
         (self.top / "dev/dm-0").touch()
         self._script("usr/bin/systemctl", '#!/bin/sh\ncat "$0.said"\n')
+        self._script("usr/bin/deb-systemd-invoke", '#!/bin/sh\necho "$*" >"$0.called"\n')
         self.export_to()
         self._script("refuse-removal", self._here(SCRIPT.read_text()))
         self._script("prerm", self._here(PRERM.read_text()))
@@ -72,6 +73,8 @@ def host(tmp_path: Path) -> Host:
 
 def test_removal_allowed_on_an_idle_host(host: Host) -> None:
     assert host.prerm("remove") == (0, "")
+    stopped = (host.top / "usr/bin/deb-systemd-invoke.called").read_text()
+    assert stopped == "stop vastsky-notify.service\n"
 
 
 def test_removal_refused_while_volumes_are_attached(host: Host) -> None:
@@ -153,7 +156,7 @@ def test_rpm_runs_the_same_check_on_removal() -> None:
         "if [ $1 -eq 0 ]; then",
         "    %{_libexecdir}/vastskyd/refuse-removal || exit 1",
         "fi",
-        "%systemd_preun vastskyd.service",
+        "%systemd_preun vastskyd.service vastsky-notify.service",
     ]
 
 
@@ -176,11 +179,12 @@ def test_purging_an_image_does_not_affect_the_build_host(host: Host) -> None:
     image = "/srv/image"
     assert called(host, POSTRM, "remove") == ["udevadm control --reload"]
     assert called(host, POSTRM, "purge") == [
-        "rm -rf /etc/vastsky /var/lib/vastsky /var/lib/vastsky-etcd"
+        "rm -rf /etc/vastsky /var/lib/vastsky /var/lib/vastsky-etcd /var/lib/vastsky-notify"
     ]
     assert called(host, POSTRM, "remove", DPKG_ROOT=image) == []
     assert called(host, POSTRM, "purge", DPKG_ROOT=image) == [
         f"rm -rf {image}/etc/vastsky {image}/var/lib/vastsky {image}/var/lib/vastsky-etcd"
+        f" {image}/var/lib/vastsky-notify"
     ]
 
 

@@ -234,7 +234,9 @@ def test_a_blocked_rebuild_has_no_rate_or_estimate() -> None:
         async def job() -> Job:
             return (await cluster.ask(requests.ShowJob(job=started.job.id))).jobs[0]
 
-        while (now := await job()).done_bytes < now.total_bytes // 2:
+        for _ in range(10_000):
+            if (now := await job()).done_bytes >= now.total_bytes // 2:
+                break
             await asyncio.sleep(0.01)
         cluster.world.power_cut("h2")
         await asyncio.sleep(20)
