@@ -235,12 +235,12 @@ def test_guest_disk_labels_and_larger_clone(host: SimulatedHost, show: Show) -> 
 
 def test_compact(host: SimulatedHost, show: Show) -> None:
     request = requests.CreateVolume(name="web", size_bytes=8 << 20, thin=True)
-    host.do(lambda cluster: cluster.do(request))
+    host.do(lambda cluster: cluster.run_job(request))
     page = show(host).go("volumes/web")
     page.click("Compact")
     page.shows("vastskyctl volume compact web")
     page.click("Compact")
-    page.shows("Compacted volume web", "Volume web")
+    page.shows("5.0 MiB usable", "Volume web")
 
 
 def test_classes_local_copy_and_rebalancing(host: SimulatedHost, show: Show) -> None:

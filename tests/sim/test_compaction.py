@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from itertools import count
 
 import pytest
+from msgspec.structs import replace
 
 from tests.sim import backups
 from tests.sim.cluster import SimCluster
@@ -114,7 +115,8 @@ def test_failed_compaction_leaves_the_volume_unchanged(code: str) -> None:
         if code == "Cancelled":
             await cluster.ask(requests.CancelJob(job=job.id))
         await backups.fails(cluster, job, code)
-        assert (settings(cluster), cluster.state_of("v").id) == (before, old)
+        assert settings(cluster) == before
+        assert cluster.state_of("v").id == old
         await use(cluster)
         await cluster.checker.read_all(OTHER, "v")
 
@@ -217,7 +219,7 @@ def test_database_is_lost_while_the_disks_of_one_volume_lag(lagging: str) -> Non
 
     async def body(cluster: SimCluster) -> None:
         await attach_thin(cluster, 1)
-        await overwrite(cluster, 20)
+        await overwrite(cluster, 20 if lagging == "source" else 1)
         await cluster.detach()
         before, old = settings(cluster), await cluster.volume("v")
         own = old.segments[0].legs[0].node
@@ -227,7 +229,7 @@ def test_database_is_lost_while_the_disks_of_one_volume_lag(lagging: str) -> Non
                 if point != "disks.write_slot" or (host == own) != (lagging == "source"):
                     return None
                 is_late = lagging == "clone" or cluster.state_of("v").id != old.id
-                return Fault(FaultKind.FAIL) if is_late else None
+                return Fault(FaultKind.DELAY, delay_s=60.0) if is_late else None
 
         cluster.world.plan = Lag()
         await cluster.ask(COMPACT)
@@ -241,7 +243,8 @@ def test_database_is_lost_while_the_disks_of_one_volume_lag(lagging: str) -> Non
         assert cluster.state_of("v").id == old.id
         await verify(cluster, before)
 
-    simulate(body, lambda: SimCluster(61, policy=PATIENT, disk_bytes=512 * MIB))
+    policy = replace(PATIENT, segment_max_bytes=256 * MIB)  # keeps the source on one disk
+    simulate(body, lambda: SimCluster(61, policy=policy, disk_bytes=512 * MIB))
 
 
 @pytest.mark.long
