@@ -67,7 +67,7 @@ AREAS = {
         "kernel[dm] kernel[transports] /test_shared_volumes_",
     ),
     "objects": Area("object store_ stores.py vastsky-gateway@ vastsky-index@", "/test_objects_"),
-    "backups": Area("backup", "/test_backups_"),
+    "backups": Area("backup", "/test_backups_ /test_standby_"),
     "csi": Area("vastskyd/drivers/ packaging/csi/ /csi_client.py", "/test_csi_"),
     "libvirt": Area("vastskyd/drivers/ libvirt", "/test_libvirt_"),
     "disks": Area(

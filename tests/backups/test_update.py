@@ -37,7 +37,7 @@ class Standby:
         return BackupJob(self.directory, RunInput(work=work), target, Event(), self.directory).run()
 
     def update(self) -> RunStatus:
-        (latest,) = self.run(Operation.FIND, selector=self.volume.id).backups
+        (latest,) = self.run(Operation.FIND, selector=f"{self.volume.id}@latest").backups
         copy = shutil.copy(self.image, self.directory / (24 * "b"))
         os.truncate(copy, max(latest.size_bytes, copy.stat().st_size))
         own = BackedUpVolume(id=copy.name, name="s", size_bytes=latest.size_bytes)

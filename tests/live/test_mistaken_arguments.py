@@ -23,6 +23,7 @@ SET_UP = (
     "snapshot create data@monday",
     "backup target add nas /mnt/nas --generate-password",
     "backup create data",
+    "backup restore data follower --standby",
 )
 DISK = "host3:/dev/disk/by-id/host3-0"
 # A command whose last argument is mistaken, its exit status, and a part of its error.
@@ -38,6 +39,9 @@ MISTAKES = [
     ("snapshot create data@new data@monday", 4, "monday"),
     ("snapshot delete --yes data@monday data@typo", 3, "typo"),
     ("backup create data nas", 3, "--to nas"),
+    ("backup schedule data typo --every 1d", 3, "typo"),
+    ("backup update follower typo", 3, "typo"),
+    ("volume promote follower typo", 3, "typo"),
     ("backup verify data typo", 3, "typo"),
     ("backup delete --yes {backup} data@20200101-000000", 3, "20200101"),
     (f"disk enrol {DISK} host1:/dev/typo", 3, "typo"),

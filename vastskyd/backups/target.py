@@ -172,7 +172,7 @@ class Target:
     def find(self, name: str) -> Backup:
         """Returns the backup VOLUME@LABEL, or the newest of VOLUME, which is a name or an id.
         Raises ConflictError if that applies to several volumes."""
-        volume, _, label = name.partition("@")
+        volume, _, label = name.removesuffix("@latest").partition("@")
         by_id = [CatalogEntry(volume_id=volume, name=volume, number=1)]
         entries = by_id if is_volume_id(volume) else self._entries()
         latest = {each.volume_id: each.name for each in entries}

@@ -83,7 +83,7 @@ class VolumeWriter:
         self._size_bytes = os.lseek(fd, 0, os.SEEK_END)
         self._position = 0
         self._first = bytearray(os.pread(fd, MIB, 0) if incremental else min(MIB, self._size_bytes))
-        self._put(0, bytes(len(self._first)))
+        write_all(self._fd, 0, bytes(len(self._first)))
         os.fsync(fd)
 
     def write(self, part: Part) -> None:
@@ -97,7 +97,7 @@ class VolumeWriter:
             content = part.content[:kept_bytes] or bytes(kept_bytes)
             self._first[begin : begin + kept_bytes] = content
         if part.content:
-            self._put(part.offset_bytes + kept_bytes, part.content[kept_bytes:])
+            write_all(self._fd, part.offset_bytes + kept_bytes, part.content[kept_bytes:])
         else:
             self._clear(part.offset_bytes, part.end_bytes)
         self._show(self._position)
@@ -107,32 +107,27 @@ class VolumeWriter:
         if not self._incremental:
             self._skip(self._position, self._size_bytes)
         os.fsync(self._fd)
-        self._put(0, bytes(self._first))
+        write_all(self._fd, 0, bytes(self._first))
         os.fsync(self._fd)
 
     def _skip(self, begin: int, end: int) -> None:
         """Removes the old contents of a range that a full stream omits."""
         first = align_up(max(begin, len(self._first)), POOL_BLOCK_BYTES)
         last = end - end % POOL_BLOCK_BYTES
-        if self._unwritten_gaps and first < last and self._try_discard(first, last):
+        if self._unwritten_gaps and self._discard and try_discard(self._fd, first, last):
             self._clear(begin, first)
             begin = last
         self._clear(begin, end)
-
-    def _try_discard(self, begin: int, end: int) -> bool:
-        return self._discard and try_discard(self._fd, begin, end)
 
     def _clear(self, begin: int, end: int) -> None:
         """Zeroes the range, except for the first MiB. Discards affect only whole blocks, so the
         range is read back; only non-zero data is overwritten, to avoid allocating space."""
         begin = max(begin, len(self._first))
-        self._try_discard(begin, end)
+        if self._discard:
+            try_discard(self._fd, begin, end)
         for offset in range(begin, end, MIB):
             length = min(MIB, end - offset)
             if not is_zeros(os.pread(self._fd, length, offset)):
-                self._put(offset, bytes(length))
+                write_all(self._fd, offset, bytes(length))
             os.posix_fadvise(self._fd, offset, length, os.POSIX_FADV_DONTNEED)
             self._show(offset)
-
-    def _put(self, offset: int, content: bytes) -> None:
-        write_all(self._fd, offset, content)

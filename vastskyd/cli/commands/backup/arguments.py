@@ -46,7 +46,7 @@ def selected(client: "Client", names: tuple[str, ...], labels: tuple[str, ...]) 
         volumes = client.ask(requests.ListVolumes(labels=labels, brief=True), views.VolumeList)
         if not volumes.volumes:
             raise NotFoundError(f"no volume has the label {' and '.join(labels)}")
-        found |= {each.name: False for each in volumes.volumes if each.name not in found}
+        found |= {v.name: False for v in volumes.volumes if not (v.origin or v.name in found)}
     return dict(sorted(found.items(), key=lambda each: not each[1]))
 
 

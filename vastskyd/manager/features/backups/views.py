@@ -29,7 +29,13 @@ from vastskyd.model.api.views import (
     SubjectType,
     VolumeView,
 )
-from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, BackupTarget, lost_head_note
+from vastskyd.model.cluster.backups import (
+    BackupPlan,
+    BackupSchedule,
+    BackupTarget,
+    Origin,
+    lost_head_note,
+)
 from vastskyd.model.cluster.records import Severity, Volume, VolumeState
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.times import format_duration, shown_time
@@ -156,18 +162,22 @@ def backup_problems(context: PlanningContext) -> Iterator[Problem]:
         ):
             yield _problem(volume, *found)
     for volume, origin in origins(context):
-        update = (
-            f"`vastskyctl backup update {volume.name}{'' if origin.every_s else ' --every 5m'}`"
-        )
-        if origin.error and not origin.backup:
-            error = interrupted(volume)
-            yield _problem(volume, "restore-interrupted", error.message, error.hint)
-        elif origin.error:
-            message = f"standby volume {volume.name} was not updated: {origin.error}"
-            yield _problem(volume, "standby-failed", message, f"to update it: {update}")
-        if is_outdated(origin, context.wall_s):
-            hint = f"check that its original is still backed up to {origin.target}; then {update}"
-            yield _problem(volume, "standby-late", _age(context, volume.name, origin.made_s), hint)
+        yield from (_problem(volume, *each) for each in _origin_problems(context, volume, origin))
+
+
+def _origin_problems(
+    context: PlanningContext, volume: Volume, origin: Origin
+) -> Iterator[_Finding]:
+    update = f"`vastskyctl backup update {volume.name}{'' if origin.every_s else ' --every 5m'}`"
+    if origin.error and not origin.backup:
+        error = interrupted(volume)
+        yield "restore-interrupted", error.message, error.hint
+    elif origin.error:
+        message = f"standby volume {volume.name} was not updated: {origin.error}"
+        yield "standby-failed", message, f"to update it: {update}"
+    if is_outdated(origin, context.wall_s):
+        hint = f"check that its original is still backed up to {origin.target}; then {update}"
+        yield "standby-late", _age(context, volume.name, origin.made_s), hint
 
 
 def _problem(volume: Volume | None, kind: str, message: str, hint: str) -> Problem:
