@@ -68,7 +68,7 @@ AREAS = {
     ),
     "objects": Area("object store_ stores.py vastsky-gateway@ vastsky-index@", "/test_objects_"),
     "backups": Area("backup", "/test_backups_ /test_standby_"),
-    "csi": Area("vastskyd/drivers/ packaging/csi/ /csi_client.py", "/test_csi_"),
+    "csi": Area("vastskyd/drivers/ packaging/csi/", "/test_csi_"),
     "libvirt": Area("vastskyd/drivers/ libvirt", "/test_libvirt_"),
     "disks": Area(
         "vastskyd/storage/ vastskyd/udev/ rules.d/ guest_disks.py /disk zeroing.py direct_io.py",

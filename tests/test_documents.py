@@ -55,7 +55,8 @@ def test_man_pages_exist(page: Path) -> None:
 def test_units_exist(page: Path) -> None:
     text = re.sub(r"[\\*]", "", page.read_text())
     found = re.findall(r"(?<![\w./])(vastsky(?:d|-[a-z-]+@?))[\w%$.-]*?\.service\b", text)
-    assert {f"{name}.service" for name in found} <= {unit.name for unit in UNITS}
+    units = [*UNITS, *TOP.glob("packaging/csi/*.service")]
+    assert {f"{name}.service" for name in found} <= {unit.name for unit in units}
 
 
 @pytest.mark.parametrize(

@@ -231,7 +231,7 @@ def test_resync_copies_only_the_regions_that_were_dirty() -> None:
     async def body(rig: Rig) -> None:
         for grain in range(GRAINS):
             await rig.head.write("v", grain, FLUSHED)
-        await asyncio.sleep(IDLE_S)
+        await asyncio.sleep(IDLE_S + 120)  # until the bitmap is clear
         await rig.write()
         before = rig.media(rig.hosts[1]).done
         await rig.reboot(rig.hosts[0])

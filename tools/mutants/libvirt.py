@@ -33,7 +33,7 @@ MUTANTS = (
         "libvirt-takes-any-idle-volume",
         "a start takes a volume that is not a guest disk from another host",
         _CLAIMS,
-        ("if not view.for_guest:", "if False:"),
+        ("if not (view.for_guest and take_idle):", "if not take_idle:"),
         f"{_TESTS}::test_other_volumes_are_not_taken",
     ),
     mutant(

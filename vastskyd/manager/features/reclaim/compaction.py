@@ -165,4 +165,4 @@ def suggestions(context: PlanningContext) -> Iterator[str]:
     spare = {v.name: _reclaimable_bytes(context, v) for v in grown}
     if names := sorted(filter(spare.get, spare), key=lambda name: (-spare[name], name)):
         size = format_size(sum(spare.values()))
-        yield f"`vastskyctl volume compact` would return about {size} from {join_names(names)}"
+        yield f"`vastskyctl volume compact NAME` would return about {size} from {join_names(names)}"
