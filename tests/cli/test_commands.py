@@ -173,6 +173,7 @@ def test_the_request_of_each_command(
 
 PASSWORD_FILE = os.path.join(os.path.dirname(__file__), "password.txt")
 DRY_RUNS = [
+    ["volume", "compact", "data"], ["volume", "promote", "data"], ["backup", "update", "data"],
     ["volume", "create", "data", "1G", "--attach"], ["volume", "attach", "data", "m1"],
     ["volume", "detach", "data"], ["volume", "scrub", "data"], ["volume", "delete", "data"],
     ["volume", "failover", "data", "m1"], ["volume", "set", "data", "--standby", "m1"],

@@ -458,9 +458,7 @@ def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(thin: bo
         await lose(cluster)
         await recover(cluster)
         await asyncio.sleep(30)
-        device = device_of(cluster, HEAD, "r")
-        assert device is not None
-        assert isinstance(device.table, CipherTable)
+        assert device_of(cluster, HEAD, "r") is None, "an incomplete restore has no device"
 
     simulate(body)
 

@@ -1,7 +1,7 @@
 """Tracks what the running command has changed, and which errors --if-[not-]exists excuses."""
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import Protocol, TypeVar
 
 import click
 import msgspec
@@ -10,8 +10,12 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ExistsError, NotFoundError, VastskyError
 from vastskyd.model.record import Record
 
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
+R = TypeVar("R", bound=Record)
+
+
+class Asker(Protocol):
+    def ask(self, request: Record, answer: type[R], /) -> R: ...
+
 
 _CHANGES = (requests.ChangeRequest, requests.InitCluster, requests.JoinCluster, requests.LoadKey)
 # NotFound from these may mean that the target is not mounted.
@@ -41,7 +45,7 @@ def absent(error: NotFoundError) -> NotFoundError:
     return error
 
 
-def observe(client: "Client", request: Record, result: Record | VastskyError) -> None:
+def observe(client: Asker, request: Record, result: Record | VastskyError) -> None:
     """Notes the result of each request. Dry runs that only validate one are no change."""
     if isinstance(result, NotFoundError) and not isinstance(request, _ON_TARGETS):
         absent(result)
@@ -55,7 +59,7 @@ def observe(client: "Client", request: Record, result: Record | VastskyError) ->
             outcome().changed = outcome().changed or getattr(result, "changed", True)
 
 
-def _exists(client: "Client", request: Record) -> bool:
+def _exists(client: Asker, request: Record) -> bool:
     """Tells the requested object from another one in its way, such as a plain volume."""
     match request:
         case requests.CreateShare(name=name) | requests.ShareVolume(volume=name):

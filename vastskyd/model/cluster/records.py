@@ -1,7 +1,6 @@
 """Defines the manager's immutable records of the cluster.
 
-Sizes and offsets are in bytes. `epoch` counts a volume's attachments. Times come from the manager's
-wall clock; no decision compares them across hosts.
+`epoch` counts a volume's attachments. Times are the manager's, and are never compared across hosts.
 """
 
 from collections.abc import Mapping
