@@ -23,7 +23,6 @@ from vastskyd.model.units import MIB, TIB
 from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.devicemapper.crypt import FakeCrypt, header, is_header
-from vastskyd.simulator.kernel.devicemapper.dm import CipherTable
 from vastskyd.simulator.kernel.disks import FakeMedia
 
 HEAD, MANAGER = NodeId("h2"), NodeId("h1")
