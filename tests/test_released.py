@@ -467,6 +467,9 @@ def test_a_manager_of_the_release_reads_todays_records(
     }
     for job in written["jobs"].values() if version == "0.3.0" else ():
         assert not job.pop("node")  # it is set only for shared volumes, which need newer managers
+    for volume in written["volumes"].values():
+        if volume.get("restoring"):
+            volume.pop("origin", None)  # only a database rebuild needs it to recognize a restore
     for event in written["events"].values():
         del event["user"]  # an older manager does not show it, and never rewrites an event
     read = released_program(version, program, cluster_backup(state))

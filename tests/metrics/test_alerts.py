@@ -232,7 +232,8 @@ def test_most_of_the_capacity_is_used() -> None:
 
 def test_stalled_rebuild() -> None:
     async def body(cluster: SimCluster, recording: Recording) -> None:
-        await attached(cluster)
+        await cluster.create("v", 8 << 20)  # a second segment could wait, which is degraded
+        await cluster.attach("v", "h1")
         await recording.run(1)
         with pytest.MonkeyPatch.context() as kernel:
             kernel.setattr(FakeArray, "_pace", lambda _: asyncio.sleep(DAY_S))

@@ -438,13 +438,16 @@ class FakeDm:
                 self._kernel.notify()
 
     async def suspend_leg(self, name: MultipathName) -> None:
+        async def suspend(block: DmBlock) -> None:
+            table = block.table
+            if not (isinstance(table, MultipathTable) and table.queues_io):
+                return
+            if not (isinstance(name, LegName) and (block.is_busy or table.next_path())):
+                await block.suspend()
+
         async with self._door.step("dm.suspend_leg"):
-            block = self._leg(name)
-            if isinstance(block.table, MultipathTable) and block.table.queues_io:
-                if isinstance(name, LegName) and (block.is_busy or block.table.next_path()):
-                    return
-                what, key = f"suspend {name.dm_name()}", f"dm:{name}"
-                await self._kernel.call(what, block.suspend(), CALL_TIMEOUT_S, exclusive_key=key)
+            what, act = f"suspend {name.dm_name()}", suspend(self._leg(name))
+            await self._kernel.call(what, act, CALL_TIMEOUT_S, exclusive_key=f"dm:{name}")
 
     async def retry_leg(self, name: MultipathName) -> None:
         async with self._door.step("dm.retry_leg"):
