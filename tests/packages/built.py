@@ -11,7 +11,7 @@ import pytest
 TOOL_LIMIT_S = 300
 MAN_PAGES = Path(__file__).resolve().parents[2] / "docs/man"
 TOUCHED_UNITS = {
-    "vastskyd": {"vastskyd.service"},
+    "vastskyd": {"vastskyd.service", "vastsky-notify.service"},
     "vastsky-csi": {"vastsky-csi.service"},
     "vastsky-libvirt": {"libvirtd.service", "virtqemud.service"},
 }

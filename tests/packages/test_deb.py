@@ -182,6 +182,7 @@ def test_only_vastskyd_is_ever_started_or_stopped(packages: dict[str, Package]) 
     assert "_dh_action=restart" in script
     assert re.findall(r"deb-systemd-invoke (\S+) '?([\w.@-]+)", script) == [
         ("$_dh_action", "vastskyd.service"),
+        ("stop", "vastsky-notify.service"),
         ("stop", "vastskyd.service"),
     ]
 
