@@ -1,0 +1,1 @@
+"""Injects random faults into virtual hosts, under verifying writers."""
