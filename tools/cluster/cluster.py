@@ -1,4 +1,4 @@
-"""A cluster in a lab as the tests use it: volumes, writers, and waits with bounds."""
+"""Drives a lab cluster for tests: volumes, verifying writers and bounded waits."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ from tools.lab.progress import CLOCK, completes
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import AttachmentState
 
-# A question costs the host that is asked a third of a second of its one emulated core.
+# A query takes a third of a second of the host's single emulated core.
 POLL_S = 1.5
 PATIENCE = 2.0
 WRITER_LIMIT_S = 3600
-# On the root disk, and written through: they must outlast a power cut of the head.
+# Written synchronously to the root disk, to survive a power cut of the head.
 NOTES = "/var/lib/lab-notes"
 SLOTS = 256
 # Writers without a pause take both cores of the machine that emulates all hosts.
 PAUSE_S = 0.25
 NUMBERS_A_HEAD = 1_000_000
-# The shared cluster's volumes have it: all tests, also those of the fault matrix, can run by each.
+# The transport and layout of the shared cluster's volumes. All tests can run with any of them.
 TRANSPORT = os.environ.get("VASTSKY_TRANSPORT", "nbd")
 LAYOUT = os.environ.get("VASTSKY_LAYOUT", "raid1")
 
@@ -136,7 +136,7 @@ class Writer:
         return len(self._earlier) * NUMBERS_A_HEAD
 
     def moved_to(self, guest: Guest) -> Writer:
-        """One that goes on elsewhere, with numbers that this one never comes to."""
+        """Returns a writer that continues on another host, with a disjoint range of numbers."""
         moved = Writer(
             guest,
             self._target,
@@ -150,7 +150,7 @@ class Writer:
         return moved
 
     def result(self, limit_s: float) -> Result:
-        """How it ended by itself."""
+        """Waits for the writer to exit without being stopped, and returns its result."""
         assert self._running is not None
         try:
             return self._running.result(limit_s)
@@ -162,23 +162,23 @@ class Writer:
         return self._running is not None and self._running.done()
 
     def check(self) -> None:
-        """It runs still: an I/O error would have ended it."""
+        """Raises if the writer has exited, as it does after an I/O error."""
         if self._running is not None and self._running.done():
             result = self._running.result()
             raise CheckError(f"the writer ended: {result.stdout}{result.stderr}")
 
     def count(self) -> int:
-        """The blocks acknowledged so far."""
+        """Returns the number of acknowledged blocks."""
         said = self.guest.run(f"stat -c %s {self.notes} || echo 0", check=False).stdout
         return int(said or 0) // 24
 
     def stall(self) -> float:
-        """The longest that a block has waited so far."""
+        """Returns the longest write latency so far, in seconds."""
         said = self.guest.run(f"python3 {PROGRAMS}/writer.py show --notes {self.notes}").stdout
         return float(json.loads(said)["longest_stall_s"])
 
     def goes_on(self, blocks: int = 10, limit_s: float = 60) -> None:
-        """Until so many more blocks are acknowledged."""
+        """Waits until `blocks` more blocks are acknowledged."""
         before = self.count()
 
         def enough() -> bool:
@@ -188,7 +188,7 @@ class Writer:
         eventually(f"{blocks} more blocks are acknowledged after {before}", enough, limit_s)
 
     def end(self) -> dict[str, float]:
-        """Stops it; what it did."""
+        """Stops the writer, and returns its summary."""
         require(self._running is not None, "there is no writer to stop")
         assert self._running is not None
         self.guest.run(f"touch {self._stop}")
@@ -197,16 +197,16 @@ class Writer:
         return summary
 
     def lost_power(self) -> None:
-        """Its host is gone, and with it the writer: what it was told before still holds."""
+        """Checks that the writer ran until its host lost power."""
         if self._running is not None:
             try:
                 self._running.result(30)
             except LabError:
                 return
-            raise CheckError("the writer ended by itself before its host lost its power")
+            raise CheckError("the writer exited before its host lost power")
 
     def verify(self, guest: Guest | None = None) -> None:
-        """Every acknowledged block is there, read by `guest` or where it was written."""
+        """Verifies all acknowledged blocks, on `guest` or on the writer's host."""
         reader = guest or self.guest
         told = [writer for writer in (*self._earlier, self) if writer._again]
         notes = f"{NOTES}/verify-{self._tag}"
@@ -221,13 +221,13 @@ class Writer:
 
 
 class Cluster:
-    """Hosts that belong together, their disks enrolled."""
+    """The hosts of one cluster, with their disks enrolled."""
 
     def __init__(self, lab: Lab, hosts: Hosts) -> None:
         self.lab = lab
         self.hosts = hosts
         self.whole = True
-        """Whether the last test left all hosts and disks as it should; see `mend`."""
+        """Whether the last test left all hosts and disks healthy; see `mend`."""
 
     def __getitem__(self, name: str) -> Guest:
         return self.lab[name]
@@ -236,7 +236,7 @@ class Cluster:
     def all(self) -> tuple[str, ...]:
         return (*self.hosts.heads, *self.hosts.stores)
 
-    # --- asking
+    # --- queries
 
     def ctl(self, words: str, timeout_s: float = 60) -> Result:
         return self.lab[self.hosts.manager].run(f"vastskyctl {words}", timeout_s)
@@ -252,7 +252,7 @@ class Cluster:
         return self.disks_of(*self.volume(volume).segments)
 
     def disks_of(self, *segments: views.SegmentView) -> list[tuple[str, str]]:
-        """(host, the lab's name of the disk) of each leg."""
+        """Returns the host and the lab's disk name of each leg."""
         by_place = {(disk.node, disk.path): disk.serial for disk in self.hosts.disks()}
         return [
             (leg.node, by_place[(leg.node, leg.disk_path)].removeprefix(f"{leg.node}-"))
@@ -264,7 +264,7 @@ class Cluster:
         return sorted({node for node, _ in self.leg_disks(volume)})
 
     def offered(self, guest: Guest, disk: str) -> str | None:
-        """What is said of a disk that is not enrolled; None: it is not shown so."""
+        """Returns the message of an unenrolled disk, or None if it is not listed."""
         for view in self.hosts.offered():
             if view.node == guest.name and view.serial == guest.serial(disk):
                 return view.message
@@ -290,7 +290,7 @@ class Cluster:
             raise CheckError(f"{error}; it was {seen}") from None
 
     def attached(self, volume: str, limit_s: float = 90) -> None:
-        """By the records, and there is its device."""
+        """Waits until the volume is recorded as attached and its device exists."""
 
         def is_so() -> bool:
             view = self.volume(volume)
@@ -309,12 +309,12 @@ class Cluster:
         )
 
     def leftovers(self) -> dict[str, list[str]]:
-        """What is there of any volume, by host."""
+        """Returns the remaining resources of volumes, by host."""
         found = self.hosts.each(lambda guest: self.hosts.leftovers(guest.name), self.all)
         return {name: what for name, what in found.items() if what}
 
     def clean(self, limit_s: float = 60, besides: dict[str, list[str]] | None = None) -> None:
-        """Nothing is left on any host `besides` that."""
+        """Waits until the hosts have no leftovers other than `besides`."""
         left: dict[str, list[str]] = {}
 
         def is_so() -> bool:
@@ -328,7 +328,7 @@ class Cluster:
             raise CheckError(f"{error}: {left}") from None
 
     def mend(self) -> None:
-        """What a test that failed has left broken: hosts, links and disks are there again."""
+        """Restores the hosts, links and disks after a failed test."""
         for name in self.all:
             guest = self[name]
             if not guest.is_running:
@@ -346,7 +346,7 @@ class Cluster:
         self.online()
         try:
             self.delete_all()
-        except LabError:  # a head may be stuck for good: the next test is not to blame
+        except LabError:  # a hung head must not fail the next test
             for name in self.hosts.heads:
                 self[name].kill()
                 self.power_on(name)
@@ -354,13 +354,13 @@ class Cluster:
             self.delete_all()
         self.remove_strange_disks()
         eventually(
-            "all disks are there",
+            "all disks are online",
             lambda: {disk.state for disk in self.hosts.disks()} == {"online"},
             90,
         )
 
     def _bring_disks_home(self, guest: Guest) -> None:
-        """One that was moved is where it began, and all of the guest's own are plugged in."""
+        """Returns moved disks to their original hosts, and plugs in the guest's own disks."""
         for disk in set(guest.known_disks) - set(DISKS):
             home, _, name = guest.serial(disk).rpartition("-")
             if home in self.hosts.stores and name in DISKS:
@@ -369,8 +369,8 @@ class Cluster:
             guest.plug_disk(disk)
 
     def remove_strange_disks(self) -> None:
-        """Those that a test brought. The cluster is not to miss one: it is retired first, once
-        the extents of the volumes that were deleted are wiped."""
+        """Removes the disks that a test added. Each is retired first, so that the cluster does not
+        report it as missing."""
         for guest in (self[name] for name in self.all):
             for disk in set(guest.known_disks) - set(DISKS):
                 for view in self.hosts.disks():
@@ -380,7 +380,7 @@ class Cluster:
                 guest.remove_disk(disk)
 
     def delete_all(self) -> None:
-        """What a test that failed has left."""
+        """Deletes the volumes that a failed test has left."""
         for view in self.hosts.look(views.VolumeList, "ListVolumes").volumes:
             for head in self.hosts.heads:
                 self.lab[head].run(
@@ -391,18 +391,18 @@ class Cluster:
             if view.attachment is not None:
                 self.ctl(f"volume detach {view.name}", 90)
             self.ctl(f"volume delete {view.name} --yes", 90)
-        # Until then what they held is not free, and a disk of theirs is at work.
+        # Until the extents are wiped, their space is allocated and their disks are busy.
         eventually(
-            "what they held is wiped",
+            "the deleted extents are wiped",
             lambda: not any("wiping" in disk.message for disk in self.hosts.disks()),
             90,
         )
 
-    # --- doing
+    # --- actions
 
     @contextmanager
     def new_volume(self, name: str, mib: int, head: str, copies: int = 2) -> Iterator[str]:
-        """A volume that is attached to `head`; at the end all of it is gone again."""
+        """Creates a volume, attaches it to `head`, and deletes it on exit."""
         self.ctl(f"volume create {name} {mib}M --copies {copies} --layout {LAYOUT}", 90)
         self.ctl(f"volume attach {name} {head}", 90)
         yield f"/dev/vastsky/{name}"
@@ -412,7 +412,7 @@ class Cluster:
         self.clean()
 
     def kill_daemon(self, name: str) -> None:
-        """systemd starts it again after a second."""
+        """Kills vastskyd, which systemd restarts after a second."""
         self.lab[name].run("systemctl kill --kill-whom=main -s KILL vastskyd")
 
     def power_on(self, name: str) -> None:
@@ -425,7 +425,7 @@ class Cluster:
         self.put_settings(f"[timeouts]\n{lines}")
 
     def put_settings(self, text: str) -> None:
-        """All that is set besides the defaults, at once."""
+        """Replaces the manager's non-default settings, and reloads it."""
         manager = self.lab[self.hosts.manager]
         manager.put(SETTINGS_FILE, text.encode())
         manager.run("systemctl reload vastskyd", 60)
@@ -443,13 +443,13 @@ class Cluster:
             self.online()
 
     def cut_off(self, name: str, other: str) -> None:
-        """These two hosts do not hear each other; all others hear both."""
+        """Partitions two hosts from each other. All other hosts still reach both."""
         for network in ("A", "B"):
             address = self.lab[other].address(network)
             self.lab[name].run(f"ip route add blackhole {address}/32")
 
     def join_again(self, name: str) -> None:
-        """Ends what `cut_off` did on `name`."""
+        """Reverses `cut_off` on `name`."""
         self.lab[name].run("ip route flush type blackhole")
 
     def reboot(self, name: str) -> None:
@@ -457,13 +457,12 @@ class Cluster:
         self.hosts.put_programs(self.lab[name])
 
     def paths(self, head: str) -> int:
-        """The paths of a head's legs that device-mapper counts as good: NBD itself goes on
-        calling a dead connection connected."""
+        """Counts the head's active multipath paths. NBD reports even a dead link as connected."""
         said = self.lab[head].run("dmsetup status --target multipath").stdout
         return len(re.findall(r" \d+:\d+ A ", said))
 
     def networks(self, head: str, store: str) -> set[str]:
-        """Those by which the head is connected to extents of the storage host."""
+        """Returns the networks over which the head is connected to the storage host's extents."""
         said = self.lab[head].run("ss -Htn state established").stdout
         return {
             network
@@ -473,7 +472,7 @@ class Cluster:
 
 
 def unite(hosts: Hosts, disk: str, encryption: str = "none") -> None:
-    """Makes a cluster in which each host has all roles, and enrols this disk of each."""
+    """Creates a cluster in which each host has all roles, and enrols this disk of each."""
     lab, names = hosts.lab, (*hosts.heads, *hosts.stores)
     init = f"vastskyctl cluster init --data-encryption {encryption} {hosts.addresses(MANAGER)}"
     lab[MANAGER].run(init, 90)
@@ -511,7 +510,7 @@ def make_cluster(
     flush_ms: float = 0,
     volatile: bool = False,
 ) -> Cluster:
-    """Brings the lab up and makes a cluster of it. `Disk` describes `flush_ms` and `volatile`."""
+    """Starts the lab and creates a cluster. `Disk` describes `flush_ms` and `volatile`."""
     hosts = Hosts(lab, heads, stores)
     disks = [Disk(name, disk_mib * MIB, flush_ms=flush_ms, volatile=volatile) for name in DISKS]
     hosts.up(disks, debs, SETTINGS.format(rebuild_delay_s=rebuild_delay_s), generous_timeouts)

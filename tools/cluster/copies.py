@@ -1,4 +1,4 @@
-"""Whether the copies of a volume are the same, read where nothing of the stack is in between."""
+"""Compares the replicas of a volume by reading them directly on their storage hosts."""
 
 import hashlib
 from collections.abc import Iterable
@@ -9,17 +9,17 @@ from tools.cluster.checks import require
 from tools.cluster.hosts import MIB, Hosts
 from vastskyd.model.segment_layout import GUARD_BYTES, guarded_length
 
-Array = dict[str, Any]  # as evidence.py tells of it
+Array = dict[str, Any]  # as evidence.py reports it
 ZEROS = hashlib.blake2b(bytes(GUARD_BYTES), digest_size=8).hexdigest()
 
 
 def compare_copies(
     hosts: Hosts, head: str, stores: Iterable[str], copies: int, wanted: Iterable[int] = ()
 ) -> str:
-    """Each leg of what has so many copies and is attached to `head`, read on its own storage host:
-    all are equal, and each copy holds the blocks `wanted`. What was compared, in words."""
+    """Checks that the legs of the head's arrays with `copies` legs are equal, and that each replica
+    holds the `wanted` blocks. Returns a summary."""
     arrays = [array for array in hosts.evidence(head, "legs") if len(array["legs"]) == copies]
-    require(bool(arrays), f"{head} has nothing with {copies} legs")
+    require(bool(arrays), f"{head} has no array with {copies} legs")
     scanned = _scan(hosts, stores, arrays)
     held: list[dict[str, str]] = [{} for _ in range(copies)]
     for array in arrays:
@@ -33,10 +33,9 @@ def compare_copies(
 
 
 def compare_all_copies(hosts: Hosts, head: str, stores: Iterable[str]) -> None:
-    """All legs of what is attached to `head`, each read on its own storage host, hold the same as
-    the others of their segment."""
+    """Checks that the legs of each segment attached to `head` are equal."""
     arrays = hosts.evidence(head, "legs")
-    require(bool(arrays), f"{head} has nothing with legs")
+    require(bool(arrays), f"{head} has no array")
     _scan(hosts, stores, arrays)
 
 
@@ -45,7 +44,7 @@ def _extents(array: Array) -> list[str]:
 
 
 def _scan(hosts: Hosts, stores: Iterable[str], arrays: list[Array]) -> dict[str, dict[str, Any]]:
-    """By extent. All of an array are the same, and their guards are as they were made."""
+    """Returns the scan of each extent. An array's legs must be equal, and their guards intact."""
     asked = [
         f"{leg['extent']}:{leg['offset']}:{array['size']}"
         for array in arrays

@@ -1,6 +1,6 @@
-"""What a guest's kernel and disks really hold. Runs in a guest: nothing but the standard library.
+"""Reads a guest's arrays and extents from its kernel, independently of vastskyd.
 
-Asks nobody but the kernel.
+It runs in the guest, and uses only the standard library.
 """
 
 import argparse
@@ -28,12 +28,12 @@ def text(path: Path) -> str:
 
 
 def legs() -> list[dict[str, object]]:
-    """Of each array or mirror over our legs: where in which extents its content lies."""
+    """Returns the extents and the data range of each Vastsky array or mirror."""
     return arrays() + mirrors()
 
 
 def mirrors() -> list[dict[str, object]]:
-    """Those of device-mapper, by their tables (Documentation/admin-guide/device-mapper/dm-raid1 in
+    """Parses the tables of dm-mirror devices (Documentation/admin-guide/device-mapper/dm-raid1 in
     Linux): LOG N OPTION... COUNT DEVICE OFFSET..."""
     found = []
     command = ["dmsetup", "table", "--target", "mirror"]
@@ -78,8 +78,8 @@ def arrays() -> list[dict[str, object]]:
 
 
 def scan(wanted: list[str]) -> dict[str, dict[str, object]]:
-    """The extents EXTENT:OFFSET:SIZE that this host has: a digest of each MiB, and the digest of
-    each block of the demo's writer with its number."""
+    """Reads the local extents among EXTENT:OFFSET:SIZE. Returns a digest of each MiB, and the
+    number and digest of each block from writer.py."""
     here = {text(path / "dm" / "name"): f"/dev/{path.name}" for path in BLOCK.glob("dm-*")}
     found = {}
     for each in wanted:
@@ -98,7 +98,7 @@ def read_range(device: str, offset: int, size: int) -> dict[str, object]:
         for start in range(0, size, MIB):
             length = min(MIB, size - start)
             if os.preadv(source, [memoryview(buffer)[:length]], offset + start) != length:
-                raise OSError(f"{device}: cut short at {offset + start}")
+                raise OSError(f"{device}: short read at {offset + start}")
             chunk = buffer[:length]
             digests.append(hashlib.blake2b(chunk, digest_size=8).hexdigest())
             at = chunk.find(MAGIC)

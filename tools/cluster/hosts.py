@@ -33,7 +33,7 @@ leg_timeout_s = 30
 """
 """For tests that are not about timing: a guest that is short of CPU must not count as dead."""
 
-# By the shell: it is asked often, and Python takes a second to start in an emulated guest.
+# A shell script, because it is polled, and Python takes a second to start in an emulated guest.
 LEFTOVERS = """\
 cat /sys/block/*/dm/uuid 2>/dev/null | grep ^VASTSKY-
 grep -lv '^clear$' /sys/block/md*/md/array_state 2>/dev/null
@@ -76,7 +76,7 @@ class Hosts:
             guest.put(SETTINGS_FILE, settings.encode())
 
     def put_programs(self, guest: Guest) -> None:
-        """After each boot: they are on a tmpfs."""
+        """Copies the test programs to the guest. They are on a tmpfs, so a reboot removes them."""
         for name in ("writer.py", "evidence.py"):
             guest.put(f"{PROGRAMS}/{name}", (HERE / name).read_bytes())
 
@@ -90,13 +90,13 @@ class Hosts:
     # --- vastskyctl
 
     def ask(self, answer: type[A], words: str, host: str = "", timeout_s: float = 60) -> A:
-        """What a program gets: the answer as its type."""
+        """Runs vastskyctl with --json, and decodes its output."""
         said = self.lab[host or self.manager].run(f"vastskyctl {words} --json", timeout_s).stdout
         return msgspec.json.decode(said, type=answer)
 
     def look(self, answer: type[A], method: str, **options: str) -> A:
-        """The same by busctl, for who asks again and again: it starts ten times as fast. All pages
-        of a list."""
+        """Queries through busctl, which starts ten times as fast and so suits polling. Returns all
+        pages of a list."""
         found = self._call(answer, method, options)
         while more := getattr(found, "next", ""):
             found = joined(found, self._call(answer, method, options | {"after": more}))
@@ -130,7 +130,7 @@ class Hosts:
         return self.look(views.ClusterStatus, "Status").nodes_online
 
     def disks(self) -> list[views.DiskView]:
-        """Those that are enrolled."""
+        """Returns the enrolled disks."""
         return [disk for disk in self.look(views.DiskList, "ListDisks").disks if disk.id]
 
     def offered(self) -> list[views.DiskView]:
@@ -143,7 +143,7 @@ class Hosts:
         ]
 
     def enrol(self, offered: list[views.DiskView]) -> None:
-        """Each asked of its own host, all hosts at the same time; nobody waits for the end."""
+        """Starts the enrolment on each disk's own host, in parallel, without waiting for it."""
 
         def enrol_on(guest: Guest) -> None:
             for disk in offered:
@@ -161,7 +161,7 @@ class Hosts:
     # --- the evidence
 
     def leftovers(self, host: str) -> list[str]:
-        """All that a volume could have left behind there, and what is there of volumes."""
+        """Lists the host's resources that belong to current or former volumes."""
         return self.lab[host].run(LEFTOVERS).stdout.splitlines()
 
     def evidence(self, host: str, *words: str, timeout_s: float = 180) -> Any:
@@ -170,7 +170,7 @@ class Hosts:
 
 
 def busctl_call(method: str, options: Mapping[str, str]) -> str:
-    """The command that calls a method of the Manager that only takes options, of strings."""
+    """Returns the busctl command for a Manager method that takes only string options."""
     words = [str(len(options))]
     for name, value in options.items():
         words += [name, "s", value]
@@ -179,7 +179,7 @@ def busctl_call(method: str, options: Mapping[str, str]) -> str:
 
 
 def busctl_answer(method: str, said: str) -> Record:
-    """What that command printed."""
+    """Decodes busctl's output for a Manager method."""
     known = MANAGER_INTERFACE.method(method)
     if known is None:
         raise TypeError(f"the Manager has no method {method}")
@@ -187,7 +187,7 @@ def busctl_answer(method: str, said: str) -> Record:
 
 
 def _bare(value: Any) -> Any:
-    """busctl's JSON without the signature that it puts beside each value."""
+    """Removes the type signatures from busctl's JSON."""
     if isinstance(value, dict):
         if value.keys() == {"type", "data"}:
             return _bare(value["data"])

@@ -1,17 +1,15 @@
-"""Writes numbered, checksummed blocks and knows which of them were acknowledged.
+"""Writes numbered, checksummed blocks, and logs which of them were acknowledged.
 
-Runs in a guest as well as here: one file, nothing but the standard library.
+It also runs in guests, so it is a single file that uses only the standard library.
 
-A target (a file or a device) has SLOTS places of one block, spread evenly over it. Block n goes to
-a place that jumps about with n, so that all of the target is written to at any time. A block is
-acknowledged when fdatasync has returned; only then its number is noted, in a file that is kept
-elsewhere. At the end each place must hold the last block acknowledged there, or a later one that
-was on its way.
+A target (a file or device) has SLOTS evenly spaced slots of one block. Successive blocks go to
+scattered slots, so the whole target is written continuously. A block is acknowledged when fdatasync
+returns; only then is its number logged, in a file outside the target. Each slot must finally hold
+its last acknowledged block, or a later one that was in flight.
 
-With parity, a torn write can also damage blocks that nobody wrote to. `fill` therefore gives each
-block of the first `--filled` bytes its own content. The places then lie in that range, even if the
-target grows, and `verify` checks all of it. Without it, `--shift` lets several writers share a
-target.
+With parity, a torn write can also damage unwritten blocks. `fill` therefore gives each block of the
+first `--filled` bytes a unique content. The slots then stay in that range, even if the target
+grows, and `verify` checks all of it. Without it, `--shift` lets several writers share a target.
 """
 
 import argparse
@@ -29,14 +27,14 @@ BLOCK_BYTES = 4096
 MAGIC = b"VSKYDEMO"
 HEAD = struct.Struct("<8sQ")  # magic, number
 DIGEST_BYTES = 16
-NOTE = struct.Struct("<Qdd")  # number, when it was begun and acknowledged (monotonic seconds)
-STRIDE = 797  # prime, so that it meets every place whatever SLOTS is
+NOTE = struct.Struct("<Qdd")  # number, start and completion time (monotonic seconds)
+STRIDE = 797  # prime, so that it visits every slot
 FILLER = 1 << 62  # the number of the first block that `fill` writes; no writer reaches it
 PIECE_BYTES = 1 << 20
 
 
 def make_block(number: int) -> bytes:
-    """Block `number`: no two are alike in any sector."""
+    """Returns block `number`, which differs from all others in every sector."""
     head = HEAD.pack(MAGIC, number)
     seed = hashlib.blake2b(head).digest()
     length = BLOCK_BYTES - HEAD.size - DIGEST_BYTES
@@ -45,7 +43,7 @@ def make_block(number: int) -> bytes:
 
 
 def number_of(block: bytes) -> int | None:
-    """The block's number; None if it is not a whole block of ours."""
+    """Returns the block's number, or None if it is not an intact block of this program."""
     magic, number = HEAD.unpack_from(block)
     if magic != MAGIC or make_block(number) != block:
         return None
@@ -53,7 +51,7 @@ def number_of(block: bytes) -> int | None:
 
 
 def digest_of(number: int) -> str:
-    """What tells block `number` from all others; shorter than the block."""
+    """Returns the digest that identifies block `number`."""
     return hashlib.blake2b(make_block(number), digest_size=8).hexdigest()
 
 
@@ -66,18 +64,18 @@ def slot_offset(slot: int, slots: int, target_bytes: int) -> int:
 
 
 def read_notes(path: Path) -> Iterator[tuple[int, float, float]]:
-    """What was acknowledged; a note cut short at the end was not."""
+    """Reads the log of acknowledged writes, ignoring a truncated last entry."""
     content = path.read_bytes()
     yield from NOTE.iter_unpack(content[: len(content) // NOTE.size * NOTE.size])
 
 
 def last_acknowledged(path: Path, slots: int) -> dict[int, int]:
-    """Of each slot that was ever written the number that it must hold."""
+    """Returns the last acknowledged block number of each written slot."""
     return {slot_of(number, slots): number for number, _, _ in read_notes(path)}
 
 
 def summary(path: Path) -> dict[str, float]:
-    """How many were acknowledged, and the longest that one of them took."""
+    """Returns the number of acknowledged writes, and their maximum latency."""
     count, longest, at = 0, 0.0, 0
     for number, begun, ended in read_notes(path):
         count += 1
@@ -103,7 +101,7 @@ def fill(arguments: argparse.Namespace) -> int:
     for start in range(0, arguments.filled, PIECE_BYTES):
         aligned[:] = b"".join(map(filler_at, range(start, start + PIECE_BYTES, BLOCK_BYTES)))
         if os.pwritev(target, [aligned], start) != PIECE_BYTES:
-            raise OSError(f"the write at {start} was cut short")
+            raise OSError(f"short write at {start}")
     os.fdatasync(target)
     return 0
 
@@ -118,7 +116,7 @@ def damaged_blocks(target: int, filled_bytes: int, slots: int) -> Iterator[int]:
     aligned = mmap.mmap(-1, PIECE_BYTES)
     for start in range(0, filled_bytes, PIECE_BYTES):
         if os.preadv(target, [aligned], start) != PIECE_BYTES:
-            raise OSError(f"the read at {start} was cut short")
+            raise OSError(f"short read at {start}")
         for offset in range(start, start + PIECE_BYTES, BLOCK_BYTES):
             block = aligned[offset - start : offset - start + BLOCK_BYTES]
             if block != filler_at(offset):
@@ -134,10 +132,10 @@ def written_number(block: bytes) -> int | None:
 
 
 def write(arguments: argparse.Namespace) -> int:
-    """Write until the stop file is there. An error ends it: there must be none.
+    """Writes until the stop file exists. Any I/O error is fatal.
 
-    Where notes are there already it goes on after them: the one block that may have been
-    acknowledged and not noted, when the host lost its power, is written once more.
+    It resumes after an existing log, and so rewrites a block that was acknowledged but not logged
+    before a power cut.
     """
     if arguments.size:
         with arguments.target.open("xb") as made:
@@ -151,13 +149,13 @@ def write(arguments: argparse.Namespace) -> int:
         number = max((noted + 1 for noted, _, _ in read_notes(arguments.notes)), default=number)
     flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_DSYNC
     notes = os.open(arguments.notes, flags, 0o600)
-    sync_directory(arguments.notes.parent)  # its name, too, must outlast a power cut
+    sync_directory(arguments.notes.parent)  # its directory entry must survive a power cut
     while not arguments.stop.exists():
         aligned[:] = make_block(number)
         offset = slot_offset(slot_of(number, arguments.slots), arguments.slots, target_bytes)
         begun = time.monotonic()
         if os.pwritev(target, [aligned], offset + arguments.shift) != BLOCK_BYTES:
-            raise OSError(f"block {number} was cut short")
+            raise OSError(f"short write of block {number}")
         os.fdatasync(target)
         os.write(notes, NOTE.pack(number, begun, time.monotonic()))
         number += 1
@@ -167,7 +165,7 @@ def write(arguments: argparse.Namespace) -> int:
 
 
 def verify(arguments: argparse.Namespace) -> int:
-    """Read all slots; those that do not hold what was acknowledged are named."""
+    """Reads all slots, and reports those that lack their acknowledged block."""
     target, target_bytes = open_target(arguments.target, os.O_RDONLY)
     target_bytes = arguments.filled or target_bytes
     aligned = mmap.mmap(-1, BLOCK_BYTES)
@@ -204,9 +202,9 @@ def main() -> int:
         made.add_argument("--filled", type=int, default=0, help="bytes; a multiple of 1 MiB")
         if name != "fill":
             made.add_argument("--slots", type=int, required=True)
-            made.add_argument("--shift", type=int, default=0, help="bytes added to each place")
+            made.add_argument("--shift", type=int, default=0, help="bytes added to each offset")
         if name == "write":
-            made.add_argument("--size", type=int, default=0, help="make a file of so many bytes")
+            made.add_argument("--size", type=int, default=0, help="create a file of this size")
             made.add_argument("--first", type=int, default=0, help="the first block's number")
             made.add_argument("--stop", type=Path, required=True)
             made.add_argument("--pause", type=float, default=0.005)

@@ -1,1 +1,1 @@
-"""Makes the reference documents from the code that they describe. Not installed."""
+"""Generates the reference documents from the source code."""

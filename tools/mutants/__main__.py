@@ -1,7 +1,7 @@
-"""`python -m tools.mutants`: switches the promises' mechanisms off, one by one, and asks the tests.
+"""`python -m tools.mutants`: disables one safety mechanism at a time, and runs its tests.
 
-Each mutant is to be killed: a test fails by an assertion. One that survives shows a promise that
-no test holds us to; one that is stale, a table that speaks of code that is no longer there.
+A mutant is killed when an assertion fails. A surviving mutant reveals an untested guarantee, and a
+stale one no longer matches the source.
 """
 
 import argparse
@@ -15,13 +15,13 @@ from tools.mutants.table import MUTANTS
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tools.mutants")
-    parser.add_argument("--list", action="store_true", help="the table, and nothing else")
+    parser.add_argument("--list", action="store_true", help="only list the mutants")
     parser.add_argument(
         "--only", action="append", default=[], metavar="NAME",
-        help="this mutant, or all whose names begin so; may be repeated",
+        help="select mutants by name or prefix; may be repeated",
     )  # fmt: skip
-    parser.add_argument("--lab", action="store_true", help="those as well that need guests")
-    parser.add_argument("--jobs", type=int, default=1, help="how many at a time")
+    parser.add_argument("--lab", action="store_true", help="include mutants that need guests")
+    parser.add_argument("--jobs", type=int, default=1, help="number of parallel runs")
     options = parser.parse_args()
     chosen = [m for m in MUTANTS if _is_chosen(m, options.only)]
     if options.list:
@@ -39,10 +39,10 @@ def _is_chosen(mutant: Mutant, names: list[str]) -> bool:
 
 
 def _run(chosen: list[Mutant], jobs: int) -> int:
-    print(f"{len(chosen)} mutants; first the tree as it is", flush=True)
+    print(f"{len(chosen)} mutants; testing the unmodified tree first", flush=True)
     if wrong := unmutated(chosen):
         print(wrong)
-        print("the tests fail without any mutant: nothing can be said of those")
+        print("the tests fail on the unmodified tree; fix them first")
         return 2
     by_lab = sorted(chosen, key=lambda mutant: mutant.lab)
     with ThreadPoolExecutor(max_workers=jobs) as pool:

@@ -1,4 +1,4 @@
-"""Mutants of who may do what, and of what is done once."""
+"""Mutants of authorization and idempotency."""
 
 from tools.mutants.mutant import mutant
 
@@ -35,42 +35,42 @@ MUTANTS = (
     ),
     mutant(
         "act-by-name",
-        "who polkit let change one volume changes another that has its name by now",
+        "a request authorized for one volume changes another that has taken its name",
         _SERVICE,
         ("parsed = method.parse(call.body, object_id)", "pass"),
         f"{_POLKIT}::test_change_uses_the_id_that_polkit_was_asked_about",
     ),
     mutant(
         "a-denial-is-a-yes",
-        "polkit's no is not one",
+        "a denial by polkit is ignored",
         _AUTHORITY,
         ("if verdict is not Verdict.ALLOWED:", "if verdict is Verdict.ABSENT:"),
         f"{_POLKIT}::test_each_change_needs_its_polkit_action",
     ),
     mutant(
         "absent-polkit-is-a-yes",
-        "without polkit everybody may all",
+        "without polkit, every request is authorized",
         _AUTHORITY,
         ("if verdict is not Verdict.ALLOWED:", "if verdict is Verdict.DENIED:"),
         f"{_POLKIT}::test_error_without_polkit",
     ),
     mutant(
         "wipe-as-enrol",
-        "who may enrol empty disks may destroy what is on others",
+        "the right to enrol disks also permits wiping them",
         _TABLE,
         ("return self.destroying_actions", "return (self.action,)"),
         f"{_POLKIT}::test_each_change_needs_its_polkit_action",
     ),
     mutant(
         "key-for-anything",
-        "a key that was used for another request answers for this one",
+        "a reused idempotency key returns another request's result",
         _ACTS,
         ("if before.digest != _digest(request):", "if False:"),
         f"{_ASKED}::test_the_same_key_twice_is_done_once_also_by_the_next_manager",
     ),
     mutant(
         "key-forgotten",
-        "what is asked twice under one key is done twice",
+        "a request with a repeated idempotency key is executed twice",
         _ACTS,
         ("        _remember(context, request, answer)", "        pass"),
         f"{_ASKED}::test_the_same_key_twice_is_done_once_also_by_the_next_manager",

@@ -1,5 +1,4 @@
-"""Mutants of what keeps data from being destroyed, or given to another: wipes, and the refusal of
-disks that have something on them."""
+"""Mutants of the safeguards against destroying or leaking data on disks."""
 
 from tools.mutants.mutant import mutant
 
@@ -28,22 +27,22 @@ _GUARDS = (
 MUTANTS = (
     mutant(
         "disks-refused-for-ever",
-        "a leg is filled again and again although its disk refuses the same write each time",
+        "a rebuild is retried indefinitely on a disk that rejects the same write",
         "vastskyd/head/leg_monitor.py",
         ("not watched.aborted or now_s - watched.refused_s >= _VERDICT_S", "False"),
         "tests/sim/test_cluster.py::test_bad_block_fails_only_its_extent",
     ),
-    # --- descriptions ----------------------------------------------------------------------
+    # --- disk metadata ---------------------------------------------------------------------
     mutant(
         "disk-late-is-refusal",
-        "a disk that is slow twice is failed for good",
+        "two timeouts mark a disk as failed",
         _MEMBERS,
         ("except (DamagedError, LateError):", "except DamagedError:"),
         f"{_FINDINGS}::test_disk_too_slow_for_its_metadata_is_used_again_once_it_recovers",
     ),
     mutant(
         "disk-late-write-is-forgotten",
-        "what a late write has left in a description is not written over",
+        "disk metadata from a delayed write is not overwritten",
         _MEMBERS,
         (
             "if description == enrolled.description and not enrolled.unsure:",
@@ -54,14 +53,14 @@ MUTANTS = (
     # --- wipes -----------------------------------------------------------------------------
     mutant(
         "wipe-not-before-use",
-        "an extent is given to a volume with what was on it",
+        "an extent is allocated without being wiped",
         _WIPING,
         ("    if not spec.wipe_first:\n", "    if spec.id:\n"),
         f"{_ROLE}::test_an_extent_is_ready_and_served_once_it_is_wiped",
     ),
     mutant(
         "wipe-not-after-release",
-        "a released extent is forgotten with what was on it",
+        "a released extent is not wiped",
         _WIPING,
         (
             "is ExtentRecordState.WIPING:\n        return record.length_bytes",
@@ -81,7 +80,7 @@ MUTANTS = (
     ),
     mutant(
         "wipe-nothing-of-a-rebuilt-copy",
-        "a copy that is filled begins with another array's superblock",
+        "a new leg keeps another array's superblock",
         _WIPING,
         ("return min(MD_DATA_OFFSET_BYTES, record.length_bytes)", "return 0"),
         f"{_WIPES}::test_rebuilt_copy_is_wiped_only_where_metadata_is",
@@ -118,7 +117,7 @@ MUTANTS = (
     ),
     mutant(
         "wipe-used-range-stays-clean",
-        "a range that an extent used is taken for zeros afterwards",
+        "a used range is still recorded as zeroed",
         _TURN,
         (
             "disk.area_end_bytes), disk.clean, [span])",
@@ -128,21 +127,21 @@ MUTANTS = (
     ),
     mutant(
         "wipe-all-is-clean",
-        "ranges of which nothing is known are taken for zeros",
+        "ranges with unknown contents count as zeroed",
         "vastskyd/manager/state/space/placement.py",
         ("length_bytes, not self._is_clean(start, length_bytes))", "length_bytes, False)"),
         f"{_WIPES}::test_a_new_volume_reads_as_zeros_whatever_was_on_the_disk",
     ),
     mutant(
         "wipe-unheard-is-clean",
-        "an extent that its host never heard of leaves a range taken for zeros",
+        "the range of an extent that its host never received counts as zeroed",
         "vastskyd/manager/rules/hosts/disks.py",
         ("    if not extent.wipe_first:\n", "    if extent.length_bytes:\n"),
         f"{_LIFE}::test_only_wiped_ranges_count_as_zeroed",
     ),
     mutant(
         "foreign-loop-device-goes-on",
-        "what has the name of a disk of ours is taken for it, though it is another file",
+        "another file is used as an enrolled disk because it has the same device name",
         "vastskyd/storage/enrolled_disks.py",
         ("if block is not None and _is_same(block, enrolled.block):", "if block is not None:"),
         f"{_SINGLE}::test_reassigned_loop_device_is_not_written_to",
@@ -159,14 +158,14 @@ MUTANTS = (
     ),
     mutant(
         "serial-numbers-are-unique",
-        "an empty disk is left alone for the serial number of another host's",
+        "an empty disk is skipped because a disk of another host has its serial number",
         _OFFERS,
         ("if known.node != seen.node or (", "if ("),
         "tests/manager/test_same_serials.py::test_same_serial_on_another_host_is_ignored",
     ),
     mutant(
         "slow-disks-are-no-room",
-        "what does not fit on the disks that are quick is refused, though the slow ones have room",
+        "an allocation is refused although slow disks have space",
         _PLACEMENT,
         (
             "for spaces in chain([self.spaces], _ignoring_slowness(self.spaces)):",
@@ -177,7 +176,7 @@ MUTANTS = (
     # --- copies apart ----------------------------------------------------------------------
     mutant(
         "apart-hosts-are-shared",
-        "two copies are placed on one host where hosts are to be different",
+        "two replicas share a host although the failure domain is the host",
         _PLACEMENT,
         (
             "            return self.node != other.node\n",
@@ -194,7 +193,7 @@ MUTANTS = (
     ),
     mutant(
         "apart-any-leg-leaves",
-        "of copies that move apart one leaves that did not share a host",
+        "separating replicas removes one that did not share a host",
         "vastskyd/manager/rules/legs/migration.py",
         ("max(legs, key=lambda leg: _rank(context, legs, leg))", "legs[-1]"),
         f"{_SINGLE}::test_adding_hosts_separates_the_copies_so_that_one_may_fail",
@@ -206,24 +205,24 @@ MUTANTS = (
         ("default=(0, 0)) > separation", "default=(0, 0)) >= separation"),
         f"{_SINGLE}::test_copies_never_move_twice",
     ),
-    # --- what a volume carries is found on the volume only ---------------------------------
+    # --- guards ----------------------------------------------------------------------------
     mutant(
         "guard-none",
-        "what a volume carries begins and ends where its arrays do",
+        "volume data has no guards",
         "vastskyd/model/segment_layout.py",
         ("GUARD_BYTES = MIB", "GUARD_BYTES = 0"),
         _GUARDS,
     ),
     mutant(
         "guard-only-behind",
-        "what a volume carries begins where its arrays do",
+        "volume data has no leading guard",
         "vastskyd/head/planning/pools.py",
         ("GUARD_BYTES + segment.map_bytes, data_bytes", "segment.map_bytes, data_bytes"),
         _GUARDS,
     ),
     mutant(
         "guard-only-before",
-        "what a volume carries ends where its arrays do",
+        "volume data has no trailing guard",
         "vastskyd/model/segment_layout.py",
         ("return GUARD_BYTES + data_bytes + GUARD_BYTES", "return GUARD_BYTES + data_bytes"),
         _GUARDS,
@@ -231,21 +230,21 @@ MUTANTS = (
     # --- foreign disks ---------------------------------------------------------------------
     mutant(
         "foreign-manager-asks-nothing",
-        "the manager takes a disk with something on it",
+        "the manager enrols a disk that contains data",
         "vastskyd/manager/commands/disks.py",
         ("if candidate.found and not request.wipe:", "if candidate.found and request.wipe:"),
         f"{_FOREIGN}::test_a_disk_with_something_on_it_is_refused_by_the_manager",
     ),
     mutant(
         "foreign-host-asks-nothing",
-        "a storage host takes a disk with something on it",
+        "a storage host enrols a disk that contains data",
         "vastskyd/storage/enrolled_disks.py",
         ("if block.found and not spec.wipe:", "if block.found and spec.path == spec.serial:"),
         f"{_ROLE}::test_a_disk_with_something_on_it_is_refused_unless_told_to_wipe",
     ),
     mutant(
         "foreign-looked-at-long-ago",
-        "a storage host takes a disk by what it saw there some time ago",
+        "a storage host enrols a disk based on an outdated scan",
         "vastskyd/storage/enrolled_disks.py",
         (
             "        await self.scan(reread=True)  # the disk may be in use by now\n",
@@ -277,24 +276,24 @@ MUTANTS = (
         ),
         f"{_ROLE}::test_a_disk_of_another_cluster_is_refused",
     ),
-    # --- disks that nobody asked for ---------------------------------------------------------
+    # --- automatic enrolment ---------------------------------------------------------------
     mutant(
         "auto-not-looked-at",
-        "a disk that nobody asked for is taken with data on it that no signature tells of",
+        "a disk with data but no signature is enrolled automatically",
         _MEMBERS,
         ("if spec.automatic and (left :=", "if False and (left :="),
         f"{_AUTO}::test_disk_with_data_but_no_signature_is_not_touched",
     ),
     mutant(
         "auto-not-said",
-        "a host is not told that nobody asked for a disk",
+        "an automatic enrolment is sent to the host as a manual one",
         "vastskyd/manager/derived/desired_state.py",
         ("automatic=disk.automatic,", "automatic=False,"),
         f"{_AUTO}::test_disk_with_data_but_no_signature_is_not_touched",
     ),
     mutant(
         "auto-retired",
-        "a disk that was retired is taken in again by itself",
+        "a retired disk is enrolled again automatically",
         _OFFERS,
         (
             ("for retired in context.records.retired.values():\n        if _is_same_disk("),
@@ -304,7 +303,7 @@ MUTANTS = (
     ),
     mutant(
         "auto-for-ever",
-        "a disk that was refused is tried for ever",
+        "a refused disk is retried indefinitely",
         _OFFERS,
         (
             "if known is not None and known.tries >= TRIES_MAX:",

@@ -1,5 +1,4 @@
-"""Mutants of epochs, fencing and failover: never two writers, and nobody hears of a write that
-was lost."""
+"""Mutants of epochs, fencing and failover, which prevent two writers and lost writes."""
 
 from tools.mutants.mutant import mutant
 
@@ -39,7 +38,7 @@ MUTANTS = (
     ),
     mutant(
         "epoch-goes-down",
-        "a document that is out of date lowers the epoch on the disk",
+        "an outdated desired state lowers the epoch on the disk",
         _WISHES,
         ("spec.epoch if record is None else max(record.epoch, spec.epoch)", "spec.epoch"),
         f"{_ROLE}::test_old_epoch_is_no_longer_exported",
@@ -56,7 +55,7 @@ MUTANTS = (
     ),
     mutant(
         "epoch-not-described",
-        "the description never learns of a higher epoch",
+        "a higher epoch is not written to the disk metadata",
         _WISHES,
         (
             "spec.epoch if record is None else max(record.epoch, spec.epoch)",
@@ -73,14 +72,14 @@ MUTANTS = (
     ),
     mutant(
         "epoch-old-key-stays",
-        "an export goes on under the name that the old head knows",
+        "an export keeps the name that the old head knows",
         _SPECS,
         (_AS_WANTED, _AS_WANTED_BUT.format("name=export_name(spec.id, spec.export_key)")),
         f"{_ROLE}::test_exports_are_removed_when_their_epoch_ends",
     ),
     mutant(
         "epoch-nothing-shed",
-        "exports that no document wants are not removed",
+        "exports that are not in the desired state remain",
         _STORAGE,
         (
             "        if await self._remove_stale_exports(desired, before):\n",
@@ -90,14 +89,14 @@ MUTANTS = (
     ),
     mutant(
         "epoch-local-stack-unfenced",
-        "an extent counts as fenced while a stack of this very host stands on it",
+        "an extent counts as fenced while a local device stack uses it",
         "vastskyd/storage/extents.py",
         ("epoch=min(record.epoch, in_use.get(spec.id, record.epoch)),", "epoch=record.epoch,"),
         f"{_ROLE}::test_locally_used_extent_is_not_exported",
     ),
     mutant(
         "epoch-local-stack-and-export",
-        "an extent is exported while a stack of this very host stands on it",
+        "an extent is exported while a local device stack uses it",
         _STORAGE,
         (
             "            if spec.id in in_use and not spec.in_pool:\n",
@@ -149,7 +148,7 @@ MUTANTS = (
     ),
     mutant(
         "fence-head-told-early",
-        "a head has the volume in its document while the old one is being fenced",
+        "the new head receives the volume while the old one is being fenced",
         "vastskyd/manager/derived/desired_state_builder.py",
         ("attachment is None or attachment.state not in HEAD_HAS_VOLUME:", "attachment is None:"),
         f"{_MOVES}::test_while_the_old_head_is_being_fenced_no_head_has_the_volume",
@@ -205,7 +204,7 @@ MUTANTS = (
     # --- at the head -----------------------------------------------------------------------
     mutant(
         "epoch-old-stack-goes-on",
-        "a head goes on with a stack of an older epoch",
+        "a head keeps a device stack of an older epoch",
         _LAYOUT,
         (
             "if observed.epochs(spec.id) - {spec.epoch} or",
@@ -215,14 +214,14 @@ MUTANTS = (
     ),
     mutant(
         "fence-orphans-stay",
-        "a stack that no document names stays",
+        "a device stack that is not in the desired state remains",
         _HEAD,
         ("            if volume not in wanted:\n", "            if volume in self._acts:\n"),
         f"{_FENCED}::test_a_fenced_head_takes_its_stack_down",
     ),
     mutant(
         "fence-writers-live",
-        "what is held fails while the programs that wrote it live",
+        "queued I/O is failed while its writers still run",
         _TEARDOWN,
         (
             "    released += [EndWriters(seen.dm_name)] if seen is not None else []\n",
@@ -232,14 +231,14 @@ MUTANTS = (
     ),
     mutant(
         "fence-writers-end-late",
-        "all legs are broken before the writers are ended",
+        "all legs are failed before the writers are killed",
         _TEARDOWN,
         ("for leg in used if observed.works(leg)]", "for leg in used]"),
         f"{_AT_HEAD}::test_writers_are_killed_before_queued_io_fails",
     ),
     mutant(
         "fence-what-is-held-first",
-        "legs that hold are broken before those that work: md goes on with these alone",
+        "queueing legs are failed first, so md continues on the working ones",
         "vastskyd/head/planning/observed.py",
         (
             "return not self._alive.isdisjoint(set(leg.paths) - leg.failed)",
@@ -249,14 +248,14 @@ MUTANTS = (
     ),
     mutant(
         "fence-writers-not-looked-for",
-        "the head's step that ends writers ends none",
+        "the step that kills writers has no effect",
         _ACTIONS,
         ("killed = await kernel.dm.end_writers(self.dm_name)", "killed = ()"),
         f"{_FENCED}::test_writers_of_a_fenced_volume_get_no_acknowledgement",
     ),
     mutant(
         "fence-writers-not-killed",
-        "writers are found and let live",
+        "writers are found but not killed",
         _WRITERS,
         ("os.kill(pid, signal.SIGKILL)", "os.kill(pid, 0)"),
         f"{_IN_PROC}::test_writers_of_the_device_itself",
@@ -304,7 +303,7 @@ MUTANTS = (
     ),
     mutant(
         "fence-wreck-stays",
-        "what is left of a fenced volume is never removed",
+        "the error target of a fenced volume is never removed",
         _ACTIONS,
         (
             " -> None:\n        await kernel.dm.remove(self.dm_name)\n",
@@ -323,21 +322,21 @@ MUTANTS = (
     ),
     mutant(
         "failover-nobody-asked",
-        "nobody is asked whether he reaches the head",
+        "no other host probes the head",
         "vastskyd/manager/probes.py",
         ("if away and not self.is_probing(node):", "if away and self.is_probing(node):"),
         f"{_FAILOVER}::test_a_head_that_others_reach_keeps_its_volume",
     ),
     mutant(
         "failover-at-once",
-        "a volume moves at its head's first silence",
+        "a volume fails over without the failover delay",
         _MOVING,
         ("if away_s > 0 and away_s >= patience_s and standby", "if away_s > 0 and standby"),
         f"{_MOVES}::test_failover_waits_for_its_delay",
     ),
     mutant(
         "failover-by-a-new-manager",
-        "a manager that has just started takes silence for death",
+        "a new manager treats a host that has yet to connect as failed",
         "vastskyd/manager/state/first_reports.py",
         ("else max(delay_s, FIRST_CONTACT_S)", "else delay_s"),
         f"{_MOVES}::test_new_manager_waits_for_hosts_before_a_failover",
@@ -345,7 +344,7 @@ MUTANTS = (
     ),
     mutant(
         "failover-to-a-head-that-is-away",
-        "a volume goes to a standby head that nobody reaches",
+        "a volume fails over to an unreachable standby head",
         _MOVING,
         (
             "head != current and status.online and",

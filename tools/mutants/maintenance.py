@@ -1,4 +1,4 @@
-"""Mutants of maintenance: a host that is switched off on purpose takes nothing with it."""
+"""Mutants of the safeguards of host maintenance."""
 
 from tools.mutants.mutant import mutant
 
@@ -19,7 +19,7 @@ MUTANTS = (
     ),
     mutant(
         "maintenance-of-two-hosts-at-once",
-        "the next host may go although the one before is about to",
+        "a host is released for shutdown while the previous one is about to stop",
         _RULE,
         (
             "not released.isdisjoint(context.node_of(leg.extent) for leg in segment.all_legs())",
@@ -29,7 +29,7 @@ MUTANTS = (
     ),
     mutant(
         "maintenance-does-not-hold-rebuilds",
-        "copies are rebuilt elsewhere although their host is off on purpose",
+        "replicas are rebuilt elsewhere although their host is in maintenance",
         _REDUNDANCY,
         ("return math.inf", "return context.policy.rebuild_delay_s"),
         _IN_TURN,

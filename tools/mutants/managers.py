@@ -1,4 +1,4 @@
-"""Mutants of what keeps several managers from deciding in turn."""
+"""Mutants of leader election and changes of managers."""
 
 from tools.mutants.mutant import mutant
 
@@ -56,7 +56,7 @@ MUTANTS = (
     ),
     mutant(
         "managers-write-in-turn",
-        "commits of a manager that leads no longer are taken",
+        "a former leader's commits are accepted",
         _RECORDS,
         ('return {"compare": [compare], "success"', 'return {"compare": [], "success"'),
         f"{_ETCD}::test_members_come_and_go_while_records_are_written",

@@ -1,5 +1,4 @@
-"""Mutants of mending and of draining: a volume that nobody has heals, and nobody can use it
-meanwhile; what is on a disk that is retired is elsewhere first."""
+"""Mutants of the repair of detached volumes, and of the evacuation of disks."""
 
 from tools.mutants.mutant import mutant
 
@@ -12,7 +11,7 @@ _DRAINED = "tests/sim/test_draining.py"
 MUTANTS = (
     mutant(
         "mending-exposes",
-        "a volume that is mended is given a device, and an fstab line mounts it",
+        "a volume attached for repair gets a device, which an fstab entry mounts",
         "vastskyd/manager/derived/desired_state.py",
         ("        exposed=not attachment.mending,\n", "        exposed=True,\n"),
         f"{_RULE}::test_repair_exposes_no_device",
@@ -26,7 +25,7 @@ MUTANTS = (
     ),
     mutant(
         "mending-exposed-after-a-loss",
-        "records that are made anew take a volume that was mended for one that is in use",
+        "a database rebuild turns an attachment for repair into an ordinary one",
         "vastskyd/manager/rebuild/inventory_index.py",
         ("        return bool(mending) and all(mending)\n", "        return False\n"),
         f"{_MENDED}::test_records_lost_during_a_repair",
@@ -40,14 +39,14 @@ MUTANTS = (
     ),
     mutant(
         "mending-with-too-few",
-        "a volume is mended with fewer legs than tell the last writes",
+        "a volume is repaired without a recovery quorum",
         _MENDING,
         ("            and len(ready_legs) >= need\n", ""),
         f"{_RULE}::test_started_repairs_are_safe_and_useful",
     ),
     mutant(
         "mending-leaves-behind",
-        "a leg whose host is away for a moment is left behind by mending another",
+        "a repair drops another leg whose host is briefly unreachable",
         _MENDING,
         ("all(extent in ready_legs or is_gone(self.context, extent) for extent in committed)",
          "True"),
@@ -55,7 +54,7 @@ MUTANTS = (
     ),
     mutant(
         "mending-for-nothing",
-        "a volume is attached to be mended where there is no room",
+        "a volume is attached for repair although there is no space",
         _MENDING,
         (
             "return can_replace(self.context, volume, segment, lost, self._spaces)",
@@ -65,7 +64,7 @@ MUTANTS = (
     ),
     mutant(
         "mending-attached-without-a-device",
-        "a volume that was mended is said to be attached before it has its device",
+        "a repaired volume is reported as attached before it has its device",
         "vastskyd/manager/rules/attachment/states.py",
         (" and (status.exposed or attachment.mending):", ":"),
         f"{_RULE}::test_attach_on_the_repairing_head_only_adds_the_device",
@@ -80,14 +79,14 @@ MUTANTS = (
     ),
     mutant(
         "draining-forgets",
-        "a disk that is retired is forgotten with legs on it",
+        "a retiring disk is removed while it has legs",
         "vastskyd/manager/rules/hosts/disk_retirement.py",
         ("if legs_on(context, disk) or _is_being_wiped(context, disk):", "if not disk.id:"),
         f"{_DRAINED}::test_a_disk_in_use_is_emptied_and_then_retired",
     ),
     mutant(
         "removing-without-doubt",
-        "a leg of the set is given up with its host, and one of the others is taken for whole",
+        "an in-sync leg is removed with its host, and another is assumed to be current",
         "vastskyd/manager/rules/hosts/nodes.py",
         ("segment.in_doubt or (segment.initialised and leg.state is LegState.IN_SYNC)",
          "segment.in_doubt"),

@@ -1,4 +1,4 @@
-"""One mutant: a promise's mechanism switched off by a change of a few words in one file."""
+"""A mutant is a small change to one file that disables a safety mechanism."""
 
 import ast
 import re
@@ -8,10 +8,9 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Mutant:
-    """`off` says what no longer holds. `changes` are (old text, new text); each old text stands in
-    the file exactly once. `tests` are expected to notice, the quickest first; `lab`: they need
-    guests, and `narrow` says what of the contract suites to run there.
-    """
+    """`off` describes the resulting fault. `changes` are (old text, new text); each old text occurs
+    exactly once. `tests` should detect it, fastest first. With `lab` they need guests, and `narrow`
+    selects the contract tests to run there."""
 
     name: str
     off: str
@@ -22,7 +21,7 @@ class Mutant:
     narrow: str = ""
 
     def stale(self, root: Path) -> str:
-        """Why it cannot be applied to the tree any more; empty if it can."""
+        """Returns why the mutant no longer applies, or an empty string."""
         text = (root / self.file).read_text()
         for old, _ in self.changes:
             if (count := text.count(old)) != 1:
@@ -30,7 +29,7 @@ class Mutant:
         try:
             ast.parse(self._changed(text))
         except SyntaxError as error:
-            return f"{self.file}: no Python any more: {error}"
+            return f"{self.file}: invalid syntax after the change: {error}"
         for test in self.tests:
             if missing := _missing(root, test):
                 return missing

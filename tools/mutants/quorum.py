@@ -1,5 +1,4 @@
-"""Mutants of the quorum rule: which legs a write is on before it is acknowledged, and which ones
-recovery begins with."""
+"""Mutants of the write quorum and the recovery quorum."""
 
 from tools.mutants.mutant import Mutant, mutant
 
@@ -39,7 +38,7 @@ MUTANTS = (
     ),
     mutant(
         "quorum-head-releases-what-waits",
-        "the hold of a leg ends before the head may go on without it",
+        "a leg's queued I/O is released before the head may drop it",
         _MD_ARRAYS,
         (
             "if unwanted and self.may_drop(segment, extent):",
@@ -51,35 +50,35 @@ MUTANTS = (
     ),
     mutant(
         "quorum-head-lets-go-too-soon",
-        "a head lets go of a leg that is being replaced while another is in trouble",
+        "a head drops a leg that is being replaced while another is failing",
         _ARRAY,
         ("return sum(other in rest for other in in_sync) >= copies and", "return"),
         "tests/head/test_assembly_sequences.py::test_leaving_leg_stays_while_another_copy_has_failed",
     ),
     mutant(
         "quorum-cut-off-leg-gets-a-path",
-        "a leg that was let go of is given a path before md has heard that it is out",
+        "a dropped leg is reconnected before md has marked it faulty",
         _ASSEMBLY,
         ("return faulty or device in observed.members_without_io(array)", "return faulty"),
         f"{_AT_HEAD}::test_dropped_leg_gets_no_path_before_md_has_failed_it",
     ),
     mutant(
         "quorum-let-go-of-and-still-counted",
-        "a leg that was let go of counts as one that takes writes until md has been told",
+        "a dropped leg counts for the quorum until md marks it faulty",
         _ARRAY,
         ("or kernel_name(leg.device) in members_without_io", ""),
         f"{_AT_HEAD}::test_md_does_not_fail_a_leg_while_it_waits_for_another",
     ),
     mutant(
         "quorum-let-go-of-and-still-used",
-        "a leg that works is let go of, and takes writes until md can be told",
+        "a working leg is dropped, but receives writes until md marks it faulty",
         _MD_ARRAYS,
         ("elif observed.works(seen):", "elif False:"),
         f"{_AT_HEAD}::test_working_leg_gets_errors_if_md_cannot_fail_it",
     ),
     mutant(
         "quorum-joining-does-not-count",
-        "a head goes on by the committed set alone, whatever legs are joining it",
+        "a head ignores joining legs when it computes the quorum",
         _LAYOUT,
         (
             "joining = segment.in_state(LegState.JOINING)\n        if extent not in in_sync",
@@ -110,7 +109,7 @@ MUTANTS = (
     ),
     mutant(
         "quorum-assemble-at-once",
-        "a head waits for no leg that may still come",
+        "a head assembles an array without waiting for connecting legs",
         _ARRAY,
         ("elif late or (patient and comes):", "elif patient and comes:"),
         f"{_AT_HEAD}::test_legs_that_may_still_come_are_waited_for",
@@ -141,7 +140,7 @@ MUTANTS = (
     ),
     mutant(
         "quorum-expose-without-the-set",
-        "a volume is written to before the manager knows which legs it goes on with",
+        "a volume is written before the manager has recorded its active legs",
         _ARRAY,
         ("if len(there) < len(committed):", "if not there:"),
         f"{_AT_HEAD}::test_no_writes_until_the_set_matches_the_array",
@@ -162,7 +161,7 @@ MUTANTS = (
     ),
     mutant(
         "quorum-stale-steps-unsaid",
-        "a head claims the newest document while steps by an older one are under way",
+        "a head reports the newest revision while steps of an older one are running",
         "vastskyd/head/service.py",
         (
             "decided = min([revision, *(act.revision for act in busy.values())])",
@@ -200,7 +199,7 @@ MUTANTS = (
     ),
     mutant(
         "quorum-head-gives-up-joining-legs",
-        "a head goes on without legs of a new layout that the manager may count on",
+        "a head drops joining legs of a new layout without the manager's commit",
         "vastskyd/head/planning/layout_changes.py",
         ("if not joining and (replaced or failed):", "if replaced or failed:"),
         "tests/head/test_layout_changes.py"
@@ -257,7 +256,7 @@ MUTANTS = (
     ),
     mutant(
         "quorum-manager-drops-what-is-not-created",
-        "a set is made smaller by the word of a head that has no array yet",
+        "the report of a head without an array shrinks the in-sync set",
         _QUORUM,
         (
             ("    if not status.created:\n        return {}\n    by_extent"),
@@ -281,21 +280,21 @@ MUTANTS = (
     ),
     mutant(
         "quorum-grow-two-steps-a-report",
-        "one report is worth more than one step into the set",
+        "a leg advances several states with one report",
         _PLAN,
         ("    fail_over,\n", "    fail_over,\n        follow_head,\n"),
         f"{_TURNS}::test_one_report_advances_a_leg_by_one_state",
     ),
     mutant(
         "quorum-grow-by-an-older-document",
-        "the set grows by the report of a head that does not know the newest document",
+        "a report for an outdated desired state enlarges the in-sync set",
         _RECOVERY,
         ("if not changes and current:", "if not changes:"),
         f"{_TURNS}::test_outdated_report_adds_no_leg_to_the_set",
     ),
     mutant(
         "quorum-report-of-an-earlier-session",
-        "what a daemon or kernel said before it died counts",
+        "a report from before a daemon's or host's restart is used",
         _RECOVERY,
         (
             "if not node_status.online or not node_status.fresh or status is None:",
@@ -305,14 +304,14 @@ MUTANTS = (
     ),
     mutant(
         "quorum-report-of-an-older-epoch",
-        "what a head says of a stack that is over changes the set",
+        "a report for an older epoch changes the in-sync set",
         _RECOVERY,
         ("if status.epoch != attachment.epoch:", "if status.epoch > attachment.epoch:"),
         f"{_MOVING}::test_a_report_of_the_epoch_before_changes_nothing",
     ),
     mutant(
         "quorum-unfilled-leg-is-whole",
-        "a leg that md still fills counts as whole",
+        "a rebuilding leg counts as in sync",
         _QUORUM,
         (
             "active = {leg.extent for leg in status.legs if leg.condition is LegCondition.ACTIVE}",
@@ -323,7 +322,7 @@ MUTANTS = (
     ),
     mutant(
         "quorum-empty-leg-in-the-set",
-        "a leg that replaces a lost one is in the set at once, with nothing on it",
+        "an empty replacement leg enters the in-sync set at once",
         _RECOVERY,
         (
             "state = LegState.REBUILDING if segment.initialised else LegState.IN_SYNC",
@@ -333,7 +332,7 @@ MUTANTS = (
     ),
     mutant(
         "quorum-detached-legs-given-up",
-        "the legs of a detached volume are given up when their hosts are long away",
+        "the legs of a detached volume are dropped after a long outage of their hosts",
         _RECOVERY,
         (
             "segment.initialised or volume.attachment is not None",
@@ -351,7 +350,7 @@ MUTANTS = (
         ),
         f"{_MOVING}::test_a_leg_of_the_set_is_replaced_only_after_its_head_has_dropped_it",
     ),
-    # --- attaching after a death -----------------------------------------------------------
+    # --- attaching after a crash -----------------------------------------------------------
     mutant(
         "quorum-attach-with-one",
         "a volume is attached with fewer legs than the recovery quorum, unasked",
@@ -364,7 +363,7 @@ MUTANTS = (
     ),
     mutant(
         "quorum-forced-legs-return",
-        "the legs that a forced attach did without come back, with what they have",
+        "legs that a forced attach omitted return with their old data",
         "vastskyd/manager/rules/attachment/states.py",
         (
             "        volume = _fail_unfenced_legs(context, volume, attachment)\n",
@@ -372,7 +371,7 @@ MUTANTS = (
         ),
         f"{_MOVING}::test_forced_move_fails_the_legs_that_it_did_not_fence",
     ),
-    # --- the manager's word ----------------------------------------------------------------
+    # --- commits and revisions -------------------------------------------------------------
     mutant(
         "quorum-shrinks-to-the-dead",
         "the set shrinks to a copy whose host has not answered since",
@@ -411,7 +410,7 @@ MUTANTS = (
     ),
     mutant(
         "commit-after-use",
-        "the manager goes on with what its store refused",
+        "the manager keeps changes whose commit failed",
         _MANAGER,
         (
             (
@@ -427,28 +426,28 @@ MUTANTS = (
     ),
     mutant(
         "overtaken-document",
-        "a node goes back to a document that a newer one overtook",
+        "a node applies an outdated desired state",
         "vastskyd/node/agent.py",
         ("desired.revision > self._desired.revision", "desired.revision > 0"),
         f"{_OVERTAKEN}::test_node_keeps_the_newest_desired_state",
     ),
     mutant(
         "overtaken-report",
-        "the manager goes back to a report that a later one overtook",
+        "the manager applies an outdated report",
         _MANAGER,
         ("and report.sequence <= number:", "and report.sequence < 0:"),
         f"{_OVERTAKEN}::test_a_report_that_a_later_one_overtook_is_dropped",
     ),
     mutant(
         "overtaken-session",
-        "what was reported by a document of an earlier session counts as new",
+        "a report for a desired state of an earlier session counts as current",
         _MANAGER,
         ("or report.revision < node_status.session_revision:", "or report.revision < 0:"),
         f"{_OVERTAKEN}::test_report_for_an_earlier_sessions_desired_state_is_dropped",
     ),
     mutant(
         "commit-generation-not-kept",
-        "a restarted manager gives its documents old numbers",
+        "a restarted manager reuses revision numbers",
         "vastskyd/manager/managers.py",
         ("number = 1 if before is None else before.number + 1", "number = 1"),
         f"{_COMMITS}::test_revisions_increase_across_manager_restarts",

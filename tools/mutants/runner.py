@@ -1,4 +1,4 @@
-"""Applies one mutant to a copy of the tree, and tells what its tests say."""
+"""Applies one mutant to a copy of the tree, and runs its tests."""
 
 import json
 import os
@@ -51,7 +51,7 @@ class _Run:
 
 
 def unmutated(mutants: Iterable[Mutant]) -> str:
-    """What the tests say of the tree as it is; empty if they pass, and "killed" means anything."""
+    """Runs the tests on the unmodified tree. Returns their output if they fail."""
     mutants = list(mutants)
     narrow = {each.narrow for each in mutants if each.lab}
     for lab in (False, True):
@@ -70,7 +70,7 @@ def tried(mutant: Mutant) -> Outcome:
     done = _in_copy(mutant, mutant.tests, mutant.narrow, lab=mutant.lab)
     seen = done.witness
     if done.status is None:
-        return Outcome(mutant, Verdict.LATE, "the tests did not end", done.took_s)
+        return Outcome(mutant, Verdict.LATE, "the tests timed out", done.took_s)
     if done.status == _PASSED:
         return Outcome(mutant, Verdict.SURVIVED, ", ".join(mutant.tests), done.took_s)
     if done.status != _FAILED or not seen:
@@ -115,7 +115,7 @@ def _pytest(tree: Path, tests: tuple[str, ...], narrow: str, limit_s: float) -> 
             output, _ = process.communicate(timeout=limit_s)
             status: int | None = process.returncode
         except subprocess.TimeoutExpired:
-            # Politely first: what the tests started (guests, servers) they end themselves.
+            # SIGINT comes first, so that the tests stop their guests and servers.
             status, output = None, _ended(process)
     found = json.loads(witness.read_text()) if witness.exists() else {}
     return _Run(status, output, time.monotonic() - began_s, found)

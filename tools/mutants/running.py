@@ -1,4 +1,4 @@
-"""Mutants of how a host runs: a role that hangs, a shutdown, and a volume that is another's."""
+"""Mutants of the watchdog, startup, shutdown and incremental reconciliation."""
 
 from tools.mutants.mutant import mutant
 
@@ -12,21 +12,21 @@ _TAKEN = "tests/cli/test_local_attach.py"
 MUTANTS = (
     mutant(
         "running-stuck-unseen",
-        "systemd's watchdog is told of a role that hangs as of one that works",
+        "the systemd watchdog is notified although a role hangs",
         "vastskyd/program.py",
         ("        if stuck:\n            notify(f", "        if not host:\n            notify(f"),
         f"{_STUCK}::test_stuck_host_stops_notifying_systemd",
     ),
     mutant(
         "running-all-at-rest",
-        "the manager forgets volumes that still need something",
+        "the manager skips volumes with pending work",
         "vastskyd/manager/state/pending_volumes.py",
         ("                self._not_at_rest[volume.id] = None\n", "                pass\n"),
         "tests/sim/test_full_pass.py::test_incremental_pass_matches_under_random_faults",
     ),
     mutant(
         "running-told-too-early",
-        "after a start, hosts are told what follows from some of the volumes",
+        "a new manager sends desired states before it has examined all volumes",
         "vastskyd/manager/service.py",
         (" and self._knows_all)", ")"),
         "tests/manager/test_scale.py"
@@ -34,7 +34,7 @@ MUTANTS = (
     ),
     mutant(
         "running-stale-states",
-        "a host is not told what became of a volume's other legs",
+        "a host does not receive the new states of a volume's other legs",
         "vastskyd/manager/derived/dependents.py",
         ("if _of_volume(old) == _of_volume(new):", "if old and new:"),
         "tests/sim/test_full_pass.py::test_incremental_pass_matches_under_random_faults",
@@ -49,21 +49,21 @@ MUTANTS = (
     ),
     mutant(
         "running-shutdown-holds",
-        "what is held is still held when the host has nobody left to end it",
+        "queued I/O is not released at shutdown",
         _LETTING_GO,
         ("force = bool(gone or waiting or refused) and (used or forced)", "force = False"),
         f"{_SHUTDOWN}::test_stuck_write_ends_without_being_acknowledged",
     ),
     mutant(
         "running-shutdown-breaks",
-        "a shutdown takes away what is in use and works",
+        "a shutdown removes working volumes that are in use",
         _LETTING_GO,
         ("if used and not (gone or waiting or refused):", "if False:"),
         f"{_SHUTDOWN}::test_a_volume_in_use_that_works_is_left_alone",
     ),
     mutant(
         "running-takes-anothers",
-        "a host that boots takes a volume from another that is out of reach",
+        "a booting host takes a volume from an unreachable one",
         _HERE,
         ("if attached and view.head != me:", "if not me:"),
         f"{_TAKEN}::test_the_volume_of_another_host_is_left_alone",

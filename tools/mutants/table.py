@@ -1,4 +1,4 @@
-"""All mutants, by promise."""
+"""All mutants, by subject."""
 
 from tools.mutants import (
     backups,

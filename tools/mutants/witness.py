@@ -1,7 +1,6 @@
-"""A pytest plugin that writes down the first failure: which test, where, and of what kind.
+"""A pytest plugin that records the test, location and kind of the first failure.
 
-Only a failed assertion is a test's word about a promise. What crashes for another reason says no
-more than that the mutant is no program.
+Only a failed assertion kills a mutant. Any other exception merely shows that the mutant is broken.
 """
 
 import json
@@ -17,7 +16,7 @@ REPORT = "VASTSKY_WITNESS"
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """An installed vastskyd that comes first would leave the mutant untried."""
+    """Refuses to run if an installed vastskyd shadows the mutated copy."""
     home = Path(vastskyd.__file__).resolve().parents[1]
     if home != config.rootpath.resolve():
         raise pytest.UsageError(f"vastskyd is imported from {home}, not from the copy")
@@ -49,7 +48,7 @@ def is_assertion(error: BaseException) -> bool:
 
 
 def _where(item: pytest.Item, excinfo: pytest.ExceptionInfo[BaseException]) -> str:
-    """The innermost line of a test's own file."""
+    """Returns the innermost traceback line in a test file."""
     root = item.config.rootpath
     for entry in reversed(excinfo.traceback):
         path = Path(entry.path)
