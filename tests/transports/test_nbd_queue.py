@@ -1,6 +1,7 @@
 """Tests which NBD device is connected, and how much it sends at a time."""
 
 import errno
+import os
 import struct
 from pathlib import Path
 
@@ -67,19 +68,19 @@ def test_an_index_that_is_taken_meanwhile_is_skipped(driver: Driver) -> None:
         connect()
 
 
-def test_a_table_is_loaded_over_paths_that_accept_flushes(driver: Driver, tmp_path: Path) -> None:
-    for name in ("nbd0", "nbd1"):
-        connect()
-        (tmp_path / name / "queue/fua").write_text("1")
-        (tmp_path / name / "queue/write_cache").write_text("write back")
-
-    def modes():
-        return [each.read_text()[:10] for each in sorted(tmp_path.glob("*/queue/write_cache"))]
-
+@pytest.mark.parametrize(
+    ("release", "mode"),
+    [("5.14.0-570.el9", "back"), ("6.8.12-pve", "back"), ("6.11.0", "through"), ("7.0", "through")],
+)
+def test_flushes_are_omitted_only_if_no_leg_inherits_that(
+    driver, tmp_path, monkeypatch, release, mode
+):
+    uname = os.uname_result(("Linux", "h1", release, "", ""))
+    monkeypatch.setattr(os, "uname", lambda: uname)
+    setting = tmp_path / f"nbd{connect()}/queue/write_cache"
+    setting.write_text("write back")
     flushes.omit("nbd0")
-    with flushes.sent(["nbd0", "nbd1"]):
-        assert modes() == ["write back", "write back"]
-    assert modes() == ["write thro", "write back"]
+    assert setting.read_text() == f"write {mode}"
 
 
 def test_in_flight_requests_are_bounded(driver: Driver, tmp_path: Path) -> None:

@@ -5,28 +5,17 @@ and then resubmits its queued writes. That rules out clearing the connection's f
 """
 
 import contextlib
-from collections.abc import Iterable, Iterator
+import os
+import re
 
 from vastskyd.kernel import sysfs
 
-_OMITTED, _SENT = "write through", "write back"
+# In older kernels, the leg inherits the setting (drivers/md/dm-table.c, dm_table_supports_flush).
+_SAFE_FROM = (6, 11)
 
 
 def omit(name: str) -> None:
     """Stops sending flushes to the device with this kernel name. A failure only costs speed."""
-    with contextlib.suppress(OSError):
-        sysfs.write_attribute(sysfs.BLOCK / name / "queue/write_cache", _OMITTED)
-
-
-@contextlib.contextmanager
-def sent(names: Iterable[str]) -> Iterator[None]:
-    """Undoes `omit` while a table over these devices is loaded. Before Linux 6.11, the table would
-    inherit it (dm_table_supports_flush in drivers/md/dm-table.c)."""
-    with contextlib.ExitStack() as afterwards:
-        for name in names:
-            queue = sysfs.BLOCK / name / "queue"
-            state = sysfs.attribute(queue / "write_cache"), sysfs.attribute(queue / "fua")
-            if name.startswith("nbd") and state == (_OMITTED, "1"):
-                sysfs.write_attribute(queue / "write_cache", _SENT)
-                afterwards.callback(omit, name)
-        yield
+    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= _SAFE_FROM:
+        with contextlib.suppress(OSError):
+            sysfs.write_attribute(sysfs.BLOCK / name / "queue/write_cache", "write through")

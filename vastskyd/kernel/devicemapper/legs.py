@@ -6,7 +6,7 @@ These functions run in the threads of the call worker.
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from vastskyd.kernel import flushes, sysfs
+from vastskyd.kernel import sysfs
 from vastskyd.kernel.devicemapper import active_table, ioctl, tables
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.model.device_names import LegName, MultipathName
@@ -18,7 +18,7 @@ _set_ups: dict[str, int] = {}
 
 def ensure(name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
     table = tables.leg(tuple(sysfs.device_number(path) for path in paths), size_bytes)
-    with flushes.sent(map(sysfs.kernel_name, paths)), _changing(name.dm_name()):
+    with _changing(name.dm_name()):
         return active_table.ensure(name.dm_name(), name.dm_uuid(), table, ioctl.INTERNAL)
 
 
