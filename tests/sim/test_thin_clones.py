@@ -221,6 +221,27 @@ def test_clone_that_cannot_be_extended_fails_and_blocks_nothing() -> None:
     simulate(body, lambda: spacious(TWO_STORES))
 
 
+@pytest.mark.long
+def test_deleted_source_is_kept_if_its_clone_fails() -> None:
+    async def body(cluster: SimCluster) -> None:
+        job = await outgrow(cluster)
+        name = f"deleted-{cluster.state_of('v').id}"
+        then = cluster.checker.snapshots.acknowledged("v")
+        await cluster.detach("v")
+        await cluster.do(requests.DeleteVolume(volume="v", when_unused=True))
+        await cluster.do(requests.MaintainNode(node="s1", force=True))
+        async with asyncio.timeout(300):
+            ended = await cluster.job(job)
+        assert ended.state is JobState.FAILED
+        await cluster.ask(requests.ResumeNode(node="s1"))
+        await cluster.attach(name, HEAD)
+        host = cluster.world.hosts[HEAD]
+        assert {number: await host.read(name, number) for number in then} == then
+        assert "is kept" in ended.message
+
+    simulate(body, lambda: spacious(TWO_STORES))
+
+
 @pytest.mark.parametrize("is_online", [True, False], ids=["online", "offline"])
 def test_clone_is_thick_beside_a_host_of_an_older_release(
     monkeypatch: pytest.MonkeyPatch, is_online: bool

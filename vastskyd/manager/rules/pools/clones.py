@@ -142,6 +142,9 @@ def _follow_overflow(context: PlanningContext, volume: Volume, source: CloneSour
             f"clone {clone.name} is deleted, because it cannot get the {format_size(needed_bytes)}"
             f" that the contents of volume {volume.name} need: {error.message}"
         )
+        if volume.deleting:  # its user may have relied on the clone
+            context.records.put(msgspec.structs.replace(volume, deleting=False))
+            message += f"; volume {volume.name} is kept until it is deleted again"
         abandon_clone(context, clone, NoSpaceError(message, hint=error.hint))
 
 
