@@ -51,6 +51,7 @@ def test_the_rebuild_waits_for_the_administrator(is_attached: bool) -> None:
             await cluster.until("the repair ends", 60, lambda: not cluster.mended_on("v"))
         await cluster.attach("v", head)
         epoch = cluster.state_of("v").epoch
+        await cluster.do(requests.SetCopies(volume="v", copies=2))  # as a playbook repeats it
         await asyncio.sleep(30)
         assert cluster.state_of("v").epoch == epoch
         assert cluster.state_of("v").segments[0].legs == segment.legs

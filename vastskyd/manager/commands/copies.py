@@ -61,7 +61,9 @@ def set_copies(context: PlanningContext, request: SetCopies) -> Job:
             f" set {volume.name} --layout {DEFAULT_LAYOUT} --copies {request.copies}`",
         )
     single = request.copies == 1 or LAYOUTS[volume.layout].redundant
-    return _change(context, volume, request.copies, volume.layout if single else DEFAULT_LAYOUT)
+    layout = volume.layout if single else DEFAULT_LAYOUT
+    # A script may repeat the request, and a rebuild that fails again kills the volume's writers.
+    return _change(context, volume, request.copies, layout, resume=request.copies != volume.copies)
 
 
 def set_layout(context: PlanningContext, request: SetLayout) -> Job:
@@ -89,6 +91,7 @@ def _change(
     layout: Layout,
     *,
     auto_legs: bool = False,
+    resume: bool = True,
 ) -> Job:
     """Starts the change and returns its job.
 
@@ -96,8 +99,8 @@ def _change(
     so that a lack of space is reported at once.
     """
     _check(context, volume, copies, layout)
-    resumes = any(segment.unreadable for segment in volume.active_segments())
-    volume = resume_rebuilds(context, volume)
+    resumes = resume and any(segment.unreadable for segment in volume.active_segments())
+    volume = resume_rebuilds(context, volume) if resumes else volume
     running = context.running_jobs(JobKind.CHANGE, subject=volume.id)
     if (copies, layout) == (volume.copies, volume.layout):
         volume = msgspec.structs.replace(volume, auto_legs=auto_legs)
