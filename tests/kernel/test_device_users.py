@@ -27,20 +27,20 @@ async def test_brief_udev_probe_is_not_a_user(monkeypatch: pytest.MonkeyPatch) -
 @pytest.mark.parametrize(
     ("attribute", "value", "expected"),
     [
-        ("dm/uuid", "VASTSKY-1", True),
-        ("slaves/dm-1/dm/uuid", "VASTSKY-1", True),
-        ("slaves/dm-1/dm/uuid", "LVM-1", False),
-        ("loop/backing_file", "/file", True),
+        ("dm/uuid", "VASTSKY-1", {"VASTSKY-1"}),
+        ("slaves/dm-1/dm/uuid", "VASTSKY-1", {"VASTSKY-1"}),
+        ("slaves/dm-1/dm/uuid", "LVM-1", set()),
+        ("loop/backing_file", "/file", {""}),
     ],
 )
 def test_swap_is_traced_to_a_volume(monkeypatch, tmp_path, attribute, value, expected):
     monkeypatch.setattr(device_users, "_PROC", tmp_path)
     monkeypatch.setattr(device_users, "_BY_NUMBER", tmp_path)
-    assert not device_users.may_swap_to_volume()
+    assert not device_users.below_swap()
     (tmp_path / "swaps").write_text("Filename Type\n/swap file\n")
     number = tmp_path.stat().st_dev
     for name in ("1/root/swap", f"{os.major(number)}:{os.minor(number)}/{attribute}"):
-        assert device_users.may_swap_to_volume(), "the device is unknown"
+        assert device_users.below_swap() == {""}, "the device is unknown"
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text(value)
-    assert device_users.may_swap_to_volume() is expected
+    assert device_users.below_swap() == expected

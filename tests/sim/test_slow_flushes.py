@@ -9,6 +9,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.caches import with_caches
 from tests.sim.fixtures.volumes import simulate
 from tests.sim.parity import parity_cluster
+from tests.sim.refusing import refuse_writes
 from vastskyd.head.observer import observe
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.model.api import requests
@@ -22,6 +23,7 @@ HEAD, PEER = "h1", "h2"
 PAIR = {HEAD: (tuple(Role), 1), PEER: ((Role.HEAD, Role.STORAGE), 1)}
 GRAINS = 16
 SCAN_S = 35
+UNTRACED = frozenset({""})
 
 
 def run(body, make=lambda: SimCluster(1, PAIR, encryption=Encryption.NONE), **traits):
@@ -108,7 +110,7 @@ def test_swap_on_a_volume_maps_own_legs_directly():
     async def body(cluster):
         host = await attached(cluster)
         (media,) = host.media
-        media.may_hold_swap = True
+        media.below_swap = UNTRACED
         for tag in range(1, SCAN_S):
             await asyncio.wait_for(host.write("v", 1, tag), 5)
             await asyncio.sleep(1)
@@ -118,6 +120,39 @@ def test_swap_on_a_volume_maps_own_legs_directly():
         assert "leg-lost" not in await cluster.events()
 
     run(body)
+
+
+@pytest.mark.parametrize("options", [{"layout": Layout.MIRROR}, {"cache": CacheMode.WRITE_BACK}])
+def test_status_reports_swap_through_the_own_export_server(options):
+    async def body(cluster):
+        async def is_reported(below_swap):
+            host.media[0].below_swap = below_swap
+            await asyncio.sleep(SCAN_S)
+            return "swap can deadlock this host: volume v" in str((await cluster.status()).problems)
+
+        host = await attached(cluster, **options)
+        devices = await cluster.world.ports(HEAD).kernel.dm.devices()
+        assert await is_reported(frozenset(each.uuid for each in devices))
+        assert not await is_reported(UNTRACED)
+
+    run(body)
+
+
+def test_leg_that_had_stayed_direct_is_rebuilt_through_the_export_server():
+    async def body(cluster):
+        host = await attached(cluster)
+        (media,) = host.media
+        media.below_swap = frozenset()
+        await asyncio.sleep(SCAN_S)
+        assert await is_direct(cluster)
+        refuse_writes(media, 0)
+        await host.write("v", 1, 7)
+        media.unwritable.clear()
+        await cluster.until("it has the write", 60, lambda: 7 in media.data.values())
+        await cluster.until("redundant", 60, cluster.redundant)
+        assert not await is_direct(cluster)
+
+    run(body, below_swap=UNTRACED)
 
 
 def test_single_host_maps_its_disks_directly():

@@ -44,8 +44,23 @@ MUTANTS = (
         "swap-through-own-server",
         "a head swaps through its own export server",
         "vastskyd/storage/enrolled_disks.py",
-        (" or block.may_hold_swap", ""),
+        (" or block.below_swap", ""),
         "tests/sim/test_slow_flushes.py::test_swap_on_a_volume_maps_own_legs_directly",
+    ),
+    mutant(
+        "direct-leg-blocks-its-export",
+        "a leg that had stayed direct is never rebuilt",
+        "vastskyd/head/planning/layouts/array_legs.py",
+        ("if awaits_rebuild and", "if False and"),
+        "tests/sim/test_slow_flushes.py"
+        "::test_leg_that_had_stayed_direct_is_rebuilt_through_the_export_server",
+    ),
+    mutant(
+        "source-deleted-with-failed-clone",
+        "a deleted volume is wiped although its clone has failed",
+        "vastskyd/manager/rules/pools/clones.py",
+        ("if volume.deleting:", "if False:"),
+        "tests/sim/test_thin_clones.py::test_deleted_source_is_kept_if_its_clone_fails",
     ),
     mutant(
         "parity-cache-restored",

@@ -73,27 +73,27 @@ def _holders(kernel_name: str) -> Iterator[str]:
         yield f"held by {holder}" + (f" ({name})" if name else "")
 
 
-def may_swap_to_volume() -> bool:
-    """Returns whether any swap area is on a volume, or on a device that cannot be determined."""
+def below_swap() -> frozenset[str]:
+    """Returns the UUIDs of vastskyd's devices below swap areas, and "" if one cannot be traced."""
+    found: set[str] = set()
     for path in _swap_paths():
         try:
             status = os.stat(f"{_PROC}/1/root{path}")
+            number = status.st_rdev or status.st_dev
+            found.update(_own_uuids(_BY_NUMBER / f"{os.major(number)}:{os.minor(number)}"))
         except OSError:
-            return True
-        number = status.st_rdev or status.st_dev
-        if _may_be_on_volume(_BY_NUMBER / f"{os.major(number)}:{os.minor(number)}"):
-            return True
-    return False
+            found.add("")
+    return frozenset(found)
 
 
-def _may_be_on_volume(device: Path) -> bool:
+def _own_uuids(device: Path) -> Iterator[str]:
     disk = sysfs.whole(device)
-    return (
-        not disk.exists()
-        or (disk / "loop").exists()
-        or (sysfs.attribute(disk / "dm" / "uuid") or "").startswith(UUID_PREFIX)
-        or any(map(_may_be_on_volume, disk.glob("slaves/*")))
-    )
+    if not disk.exists() or (disk / "loop").exists():
+        yield ""
+    elif (uuid := sysfs.attribute(disk / "dm" / "uuid") or "").startswith(UUID_PREFIX):
+        yield uuid
+    for below in disk.glob("slaves/*"):
+        yield from _own_uuids(below)
 
 
 def _swap_paths() -> list[str]:

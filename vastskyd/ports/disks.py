@@ -21,7 +21,7 @@ class BlockDevice(msgspec.Struct, frozen=True):
     `rotational` is what the kernel believes; virtual disks often claim to rotate. `integrity`: its
     sectors carry protection information or other metadata. `has_cache`: the kernel flushes it, or
     may do so after a reboot. `fua`: it can make a single write durable without a flush.
-    `may_hold_swap`: this host may be swapping to a volume, which can have a leg on any member.
+    `below_swap`: the UUIDs of vastskyd's devices that this host swaps to; "" for an unknown device.
     """
 
     path: str
@@ -40,7 +40,7 @@ class BlockDevice(msgspec.Struct, frozen=True):
     integrity: bool = False
     has_cache: bool = False
     fua: bool = False
-    may_hold_swap: bool = False
+    below_swap: frozenset[str] = frozenset()
 
 
 class Activity(msgspec.Struct, frozen=True):

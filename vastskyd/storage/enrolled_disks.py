@@ -92,7 +92,7 @@ class EnrolledDisk:
         not wait for a local export server, which needs memory to complete a write."""
         measured, block = self.description.flush, self.block
         slow = measured.slow and block.has_cache
-        is_direct = block.fua or block.partition or block.file or block.may_hold_swap
+        is_direct = block.fua or block.partition or block.file or block.below_swap
         keeps_cache = slow and not is_direct
         return FlushProfile(latency_us=measured.latency_us, slow=slow, keeps_cache=keeps_cache)
 

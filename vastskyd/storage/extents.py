@@ -1,5 +1,7 @@
 """Derives an extent's device and export from its desired state, and the status to report."""
 
+from collections.abc import Iterable
+
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import (
     LegName,
@@ -14,6 +16,7 @@ from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
 from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.ports.transport import Export
+from vastskyd.storage.enrolled_disks import EnrolledDisk
 from vastskyd.storage.wiper import Wiper
 
 CONDITIONS = {
@@ -61,6 +64,19 @@ def local_legs(devices: tuple[DmDevice, ...]) -> dict[ExtentId, int]:
         if (leg := LegName.parse(device.uuid)) is not None
         and extents.get(leg.extent) in device.slaves
     }
+
+
+def swap_problem(extents: Iterable[ExtentSpec], disks: Iterable[EnrolledDisk]) -> str:
+    """Names a volume to which this host swaps through its own export server, if there is one."""
+    uuids = {uuid for disk in disks if not disk.failed for uuid in disk.block.below_swap}
+    legs = {leg.extent for leg in map(LegName.parse, uuids) if leg}
+    for spec in extents:
+        if spec.id in legs and spec.head is not None:
+            return (
+                f"volume {spec.recovery.volume_name} is written through the host's own export"
+                " server, which needs free memory; move the swap area to a local partition"
+            )
+    return ""
 
 
 def extent_status(

@@ -44,6 +44,7 @@ from vastskyd.storage.extents import (
     is_wanted,
     local_legs,
     pool_extent_status,
+    swap_problem,
     wanted_export,
 )
 from vastskyd.storage.latency_monitor import LatencyMonitor
@@ -120,6 +121,7 @@ class StorageRole:
         self._is_clear = False  # nothing is exported, and nothing should be
         self._test_reads: dict[DiskId, asyncio.Task[None]] = {}
         self._caches = WriteCaches(self._enrolled, disks)
+        self._swap_problem = ""
         # The export servers that run with these settings.
         self._servers: dict[NodeId, ExportServer] = {}
 
@@ -129,6 +131,7 @@ class StorageRole:
             "disks cannot be listed": self._enrolled.scan_error,
             "disk metadata is full": self._enrolled.overflow,
             "volumes are not served by iSCSI": "; ".join(self._caches.refused.values()),
+            "swap can deadlock this host": self._swap_problem,
         }
 
     def disks_changed(self) -> None:
@@ -415,6 +418,7 @@ class StorageRole:
         devices = {device.name: device.device for device in mapped}
         in_use = local_legs(mapped)
         await self._caches.converge(desired.extents, in_use)
+        self._swap_problem = swap_problem(desired.extents, self._enrolled.all().values())
         for spec in desired.extents:
             device = devices.get(dm_name(spec))
             if spec.head is None or (spec.head, spec.id) in exported or device is None:

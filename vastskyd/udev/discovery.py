@@ -246,7 +246,7 @@ class LinuxDisks:
             integrity=sysfs.has_integrity(directory),
             has_cache=write_cache.is_present(sysfs.whole(directory)),
             fua=sysfs.attribute(sysfs.whole(directory) / "queue" / "fua") == "1",
-            may_hold_swap=member and device_users.may_swap_to_volume(),
+            below_swap=device_users.below_swap() if member else frozenset(),
         )
 
     async def _content(self, name: str, path: str, file: str) -> tuple[bool, str]:

@@ -108,7 +108,7 @@ class FakeMedia:
     integrity: bool = False
     flush_s: float = 0.0001
     fua: bool = False
-    may_hold_swap: bool = False
+    below_swap: frozenset[str] = frozenset()
     disabled_cache: WriteCache | None = None
 
     def _used(self) -> set[int]:
@@ -318,7 +318,7 @@ class FakeDisks:
             integrity=media.integrity,
             has_cache=bool(media.cache or media.disabled_cache),
             fua=media.fua,
-            may_hold_swap=media.may_hold_swap,
+            below_swap=media.below_swap,
         )
 
     async def activity(self) -> dict[str, Activity]:

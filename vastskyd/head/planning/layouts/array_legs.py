@@ -221,20 +221,23 @@ def unused_legs(
     `made` are the segments whose arrays exist and can continue without a leg.
     """
     used = observed.stands_on(spec.id)
-    wanted = {leg.extent for segment in spec.active_segments() for leg in segment.all_legs()}
+    wanted = {leg.extent: leg for segment in spec.active_segments() for leg in segment.all_legs()}
     return tuple(
         UnmapLeg(leg.name)
         for leg in observed.legs.values()
         if leg.name.volume == spec.id
         and kernel_name(leg.device) not in used
         and (
-            leg.name.extent not in wanted
-            or ((spec.id, leg.name.segment) in made and not _is_reachable(leg, observed))
+            (asked := wanted.get(leg.name.extent)) is None
+            or ((spec.id, leg.name.segment) in made and not _is_reachable(asked, leg, observed))
         )
     )
 
 
-def _is_reachable(leg: ObservedLeg, observed: ObservedDevices) -> bool:
+def _is_reachable(asked: LegSpec, leg: ObservedLeg, observed: ObservedDevices) -> bool:
     """Returns whether the leg has a live path. With write-back, a direct one does not count."""
+    awaits_rebuild = asked.state in (LegState.BEHIND, LegState.REBUILDING)
+    if awaits_rebuild and asked.looped_back and observed.is_local(leg):
+        return False  # its rebuild needs the export, which waits until this device is removed
     paths = observed.live_paths(leg.name.extent, leg.name.epoch)
     return any(path.name.network >= 0 or not observed.is_cached(leg) for path in paths)

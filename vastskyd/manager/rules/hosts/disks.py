@@ -24,7 +24,7 @@ from vastskyd.model.units import format_size
 
 _ADVICE = (
     "`vastskyctl volume set NAME --cache write-back` makes small writes much faster, but a power"
-    " failure can then lose writes that the application has not flushed"
+    " failure can then lose writes that the application has not flushed; never use it for swap"
 )
 
 
