@@ -75,6 +75,9 @@ def test_labels_stores_weekdays_and_standbys() -> None:
         ctl("backup target add nas /mnt/nas --password-file -")
         for words in ("a 16M --label db", "b 16M --label db", "c 16M"):
             ctl(f"volume create {words}")
+        ctl("volume create gone 16M --thin --label db")
+        ctl("snapshot create gone@kept")
+        ctl("volume delete gone --when-unused --yes")
         weekly = "--every 7d --at 'sunday 02:00:00'"
         ctl(f"backup schedule c typo {weekly}", 3)
         ctl(f"backup schedule --label typo {weekly}", 3)

@@ -145,6 +145,24 @@ def test_an_adoption_waits_for_every_set(monkeypatch: pytest.MonkeyPatch) -> Non
     simulate(body, disk_bytes=2 * GIB)
 
 
+def test_a_deleted_volume_is_not_adopted() -> None:
+    """It would be wiped after its last snapshot."""
+
+    async def body(cluster: SimCluster) -> None:
+        for name in "ia":
+            await cluster.create(name, GIB // 64)
+            await cluster.attach(name, cluster.heads[0])
+            await cluster.do(requests.CreateSnapshot(volume=name, name="s"))
+            await cluster.detach(name)
+        index = (await cluster.do(requests.DeleteVolume(volume="i", when_unused=True))).subject
+        with pytest.raises(BusyError, match="deleted or replaced"):
+            await cluster.start_job(
+                requests.AdoptStore(name="m", address="192.0.2.21/24", index=index, sets=("1=a",))
+            )
+
+    simulate(body)
+
+
 def test_a_backup_of_a_stopped_store_blocks_its_deletion_and_needs_no_secrets(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

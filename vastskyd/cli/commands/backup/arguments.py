@@ -46,7 +46,8 @@ def selected(client: "Client", names: tuple[str, ...], labels: tuple[str, ...]) 
         volumes = client.ask(requests.ListVolumes(labels=labels, brief=True), views.VolumeList)
         if not volumes.volumes:
             raise NotFoundError(f"no volume has the label {' and '.join(labels)}")
-        found |= {v.name: False for v in volumes.volumes if not (v.origin or v.name in found)}
+        usable = (each.name for each in volumes.volumes if not (each.origin or each.deleting))
+        found |= {name: False for name in usable if name not in found}
     return dict(sorted(found.items(), key=lambda each: not each[1]))
 
 

@@ -238,6 +238,8 @@ def _adopted(context: PlanningContext, text: str, name: str) -> Volume:
             f"volume {volume.name} is in use, or is named twice",
             hint="it must be detached, completely restored or promoted, and not served",
         )
+    if volume.deleting or volume.replaces:
+        raise BusyError(f"volume {volume.name} is being deleted or replaced", hint="name another")
     if volume.for_guest or volume.shared:
         raise ConflictError(
             f"volume {volume.name} is a guest disk or is shared, unlike the volumes of a store",
