@@ -293,11 +293,17 @@ done
 
 %changelog
 * Mon Dec 28 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.5.0-1
+- Read "From 0.4.0" in the upgrade guide: some fixes need a manual step
 - Fix the loss of acknowledged writes on shared volumes and clones with QEMU 10
+- Fix wrong parity after a layout change, and data loss in S3 requests
 - Fix corrupt and unverified backups; add backup verify --compare
-- Let volumes fail over from Linux 6.19 or later to older kernels
-- Add a CSI driver, standby volumes, volume compact and notifications
-- Restrict hosts that have only the storage role
+- Allow failover from Linux 6.19 or later to older kernels
+- Add previews of a CSI driver with a Helm chart, and of a Proxmox VE plugin
+- Add standby volumes, volume compact, and the use of enlarged disks
+- Add notifications, bug reports, repeatable commands and errors as JSON
+- Omit redundant flushes, and allow write-back for shared volumes
+- Make changes of managers cancellable, and let a new manager wait for hosts
+- Restrict hosts that have only the storage role in new clusters
 - Add virtual-hosted addresses, POST uploads, policies and Object Lock to S3
 
 * Sun Dec 27 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
