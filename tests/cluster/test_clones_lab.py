@@ -86,7 +86,8 @@ def test_clone_of_a_thin_volume_is_thin(cluster: Cluster) -> None:
 
 def test_compaction_returns_discarded_space(cluster: Cluster) -> None:
     head, other, device = cluster[HEAD], cluster[OTHER], "/dev/vastsky/data"
-    cluster.ctl("volume create data 256M --thin", 90)
+    # Its pool gets 48 MiB. A pool of 32 MiB could not shrink: any pool in use grows to that.
+    cluster.ctl("volume create data 384M --thin", 90)
     cluster.ctl(f"volume attach data {HEAD}", 120)
     head.run(f"dd if=/dev/urandom of={device} bs=1M count=8 oflag=direct conv=fsync", 90)
     head.run(f"blkdiscard -f -l 6M {device}", 60)
