@@ -129,7 +129,7 @@ def test_a_dry_run_checks_all_names(
     done = run(*command, A, B, C, "--dry-run", "--json")
     assert not acts(cluster)
     assert [about(act) for act in acts(cluster, dry_run=True)] == [A, B, C]
-    assert (done.exit_code, msgspec.json.decode(done.stdout)["error"]["code"]) == (4, "Busy")
+    assert (done.exit_code, done.stdout) == (4, "")
     assert f"vastskyctl: {A} is in use\n" in done.stderr
     assert "the other" in done.stderr
 
@@ -161,7 +161,7 @@ def test_json_is_one_document(
     else:
         assert done.stdout == CHANGED
     cluster.refuse = refusing(about, {A: BusyError("it is so")})
-    done = run(*command, A, B, "--json")
+    done = run(*command, A, B, "--json-errors")
     assert done.exit_code == 4
     if starts_jobs:
         (only,) = msgspec.json.decode(done.stdout, type=views.JobList).jobs
@@ -170,7 +170,8 @@ def test_json_is_one_document(
         assert msgspec.json.decode(done.stdout)["changed"]
     assert msgspec.json.decode(done.stdout)["error"]["code"] == "Busy"
     cluster.refuse = refusing(about, {A: BusyError("it is so"), B: ConflictError("it is")})
-    assert not msgspec.json.decode(run(*command, A, B, "--json").stdout)["changed"]
+    assert not run(*command, A, B, "--json").stdout
+    assert not msgspec.json.decode(run(*command, A, B, "--json-errors").stdout)["changed"]
 
 
 @pytest.mark.parametrize("command", [command for command, _ in COMMANDS[1:-1]], ids=" ".join)

@@ -84,9 +84,14 @@ def test_a_failed_start_prints_no_mount_commands(run: Run, cluster: FakeCluster)
     assert (done.exit_code, done.stdout) == (5, "")
 
 
+def test_a_terminal_also_lists_the_usage(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("vastskyd.cli.output.share.has_screen", lambda: True)
+    assert [row.split()[-2] for row in run("share", "list").stdout.splitlines()] == ["USED", "25%"]
+
+
 def test_listings(run: Run) -> None:
     row = run("share", "list").stdout.splitlines()[1]
-    assert " ".join(row.split()) == "data 4.0 GiB 192.0.2.10 m1 store2 nfs, smb 3 serving 25% -"
+    assert " ".join(row.split()) == "data 4.0 GiB 192.0.2.10 m1 store2 nfs, smb 3 serving -"
     assert f"{LAN},ro" in run("share", "show", "data").stdout
     assert run("share", "user", "list", "data").stdout.split() == ["USER", "UID", "alice", "1000"]
 

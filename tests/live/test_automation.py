@@ -55,7 +55,8 @@ objects delete media --yes --if-exists
 backup target add nas /mnt/nas --generate-password --if-not-exists
 backup create data --idempotency-key k
 backup restore data restored --if-not-exists
-backup schedule data --every 1w --at 02:00
+backup schedule data --every 1w --at 02:00:00
+backup schedule data --at 'Sun 03:00:00'
 backup schedule data --off
 backup target remove nas --yes --force --if-exists
 disk fail host3-1
@@ -71,7 +72,7 @@ def session() -> Iterator[Session]:
 
 
 def ctl(session: Session, line: str, status: int = 0) -> Any:
-    words = [*shlex.split(line), "--json"]
+    words = [*shlex.split(line), "--json-errors" if status else "--json"]
     done = runner().invoke(main, words, env=session.environment, input="password\n")
     assert done.exit_code == status, (line, done.stderr, done.exception)
     found = json.loads(done.stdout)

@@ -61,7 +61,8 @@ class Program(Group):
     def invoke(self, ctx: click.Context) -> Any:
         if isinstance(sys.stdout, io.TextIOWrapper):
             sys.stdout.reconfigure(errors="replace")  # for terminals without UTF-8
-        as_json = "--json" in ctx.args  # a usage error leaves the option unparsed
+        json_errors = "--json-errors" in ctx.args  # a usage error leaves the options unparsed
+        as_json = json_errors or "--json" in ctx.args
         try:
             return super().invoke(ctx)
         except (VastskyError, click.UsageError) as error:
@@ -70,7 +71,8 @@ class Program(Group):
                 say(f"skipped: {error.message}")
             elif isinstance(error, VastskyError) and not is_excused:
                 exit_codes.print_error(error)
-            if as_json and not outcome().has_json:
+            # With plain --json, released scripts may take empty output for a failure.
+            if (as_json if is_excused else json_errors) and not outcome().has_json:
                 print_json(Record(), one_line=True, changed=False)
             if isinstance(error, click.UsageError):
                 raise

@@ -149,7 +149,8 @@ def json_option(command: F) -> F:
         flag("--if-exists", callback=_note, help="Skip names that do not exist.")(command)
         if "yes" not in command.__annotations__ and not getfullargspec(command).varkw:
             flag("-y", "--yes", help="Ignored: this command never asks for confirmation.")(command)
-    return flag("--json", "as_json", expose_value=True, help="Print the result as JSON.")(command)
+    text = "Print the result as JSON; with --json-errors, also an error."
+    return flag("--json", "--json-errors", "as_json", expose_value=True, help=text)(command)
 
 
 def _note(ctx: click.Context, param: click.Parameter, value: bool) -> None:

@@ -1,11 +1,12 @@
 """Prints shares."""
 
 import shlex
+from itertools import compress
 
 import click
 
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import cell, paint, print_properties, say
+from vastskyd.cli.output.text import cell, has_screen, paint, print_properties, say
 from vastskyd.model.api import views
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.cluster.shares import nfs_text
@@ -19,7 +20,10 @@ _COLUMNS = (
 
 
 def show_shares(found: views.ShareList) -> None:
-    print_table(_COLUMNS, [_row(share) for share in found.shares])
+    """Omits USED in a pipe, where scripts rely on the released columns."""
+    shown = [has_screen() or each.title != "USED" for each in _COLUMNS]
+    rows = [tuple(compress(_row(share), shown)) for share in found.shares]
+    print_table(tuple(compress(_COLUMNS, shown)), rows)
 
 
 def _row(share: views.ShareView) -> tuple[str, ...]:
