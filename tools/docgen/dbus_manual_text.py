@@ -59,11 +59,8 @@ Methods that start a longer operation return the path of its Job at once. The si
 reports the result. **Wait** returns the job's record when the job has ended, when it differs from
 the option *seen*, or after *wait\\_s* seconds. Use one of these instead of polling.
 
-**Cancel** ends a job with the error *Cancelled*. It works for creating a volume (the volume is
-removed), attaching (the volume is detached), scrubbing (earlier results are kept), changing
-the managers (a new job restores the previous ones) and retiring a
-disk (the disk stays in use). Other jobs cannot be cancelled: a rebuild would only start again, and
-a detach or an enrolment may already have changed its host.
+**Cancel** ends a job with the error *Cancelled*. **vastskyctl**(1) describes the effects under
+**job cancel**.
 
 Problems that only the affected host can detect make the job fail, not the call. For example, a
 detach fails with *Busy* while the volume is in use, and an enrolment with *Conflict* or *Device*.

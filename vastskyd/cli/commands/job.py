@@ -116,13 +116,13 @@ def wait(job_id: str, as_json: bool) -> None:
 @click.argument("job_id", metavar="ID", shell_complete=running_job_ids)
 @change_options
 def cancel(job_id: str, options: RequestOptions, as_json: bool) -> None:
-    """Cancel a backup, creation, attach, scrub, retirement, rebalancing or change of class.
+    """Cancel a running job.
 
-    A partly created or restored volume is deleted, a partly attached one is detached, a partial
-    backup is discarded, a partly retired disk stays in use, and legs that have moved stay where
-    they are. A change of managers can be cancelled too: a new job restores the previous ones. Other
-    jobs cannot be cancelled: the cluster would start a rebuild again, and a detach or an enrolment
-    may already have changed its host.
+    A partly created or restored volume is deleted, a partly attached one is detached, and a partial
+    backup is discarded. A partly evacuated disk or set stays in use, and moved legs stay where they
+    are. For a change of managers, a new job restores the previous ones. Scrubs, maintenance, and
+    the preparation of a growth or compaction can be cancelled too. If a job cannot be cancelled,
+    such as a rebuild, a detach or an enrolment, the error gives the reason.
 
     \b
     Example:

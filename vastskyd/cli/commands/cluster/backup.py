@@ -118,8 +118,8 @@ def restore(file: str, dry_run: bool, config: Path | None, yes: bool, as_json: b
 
     This host takes over the lost manager's name. It must have the same addresses and must not
     belong to a cluster. Afterwards, run `vastskyctl cluster recover` to rebuild the database from
-    the disks, which are more recent. Only events, join tokens, and volume and cluster settings are
-    taken from the backup.
+    the disks, which are more recent. Only events, join tokens, backup targets, and volume and
+    cluster settings are taken from the backup.
 
     \b
     Examples:

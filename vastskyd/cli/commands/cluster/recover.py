@@ -35,8 +35,8 @@ def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool, as_jso
     Start all hosts first. Attached volumes stay online, and the old database file is kept. Jobs,
     events, join tokens and backup targets are lost, because the disks do not store them.
 
-    Missing hosts can be added later with --again, which loses only the jobs. Until then, volumes
-    with missing legs need `volume attach --force`.
+    Missing hosts can be added later with --again, which keeps events, tokens and targets. Until
+    then, volumes with missing legs need `volume attach --force`.
 
     \b
     Examples:

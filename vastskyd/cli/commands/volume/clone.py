@@ -89,7 +89,7 @@ def clone(
 
     With --json: Job; JobList with --attach.
     \f
-    The source may be in use. During the copy it cannot be deleted, and the clone's I/O blocks if
+    The source may be in use. During the copy, deleting it needs --when-unused. The clone blocks if
     the source's head is unreachable. A detached source is temporarily assigned to a head, without a
     device. At most 32 clones of a volume are copied at a time. A volume's first clone allocates
     space like its first snapshot. If the source is unavailable or its pool is full for a minute,

@@ -176,8 +176,8 @@ class MaintainNode(JobRequest):
     empty: bool = False
     """Move all of the node's data to other nodes first."""
     force: bool = False
-    """Proceed even if the node holds the only copy of a volume. That volume is unavailable while
-    the node is offline."""
+    """Proceed even if the managers lose their majority, or the node holds the only copy of a
+    volume. That volume is unavailable while the node is offline."""
     until_back: bool = False
     """End the maintenance when the node has gone offline and reconnected."""
     shutting_down: bool = False
