@@ -122,7 +122,6 @@ class Repository:
             )
 
     def run(self, *arguments: str, limit_bytes: int = OUTPUT_MAX_BYTES, cwd: str = "/") -> bytes:
-        """Runs a command and returns its output."""
         with self.start(*arguments, cwd=cwd) as process:
             return read_all(process, limit_bytes)
 

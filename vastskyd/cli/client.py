@@ -204,7 +204,6 @@ def _call(
 
 
 def _reply(bus: BlockingConnection, call: Call, deadline_s: float) -> Reply:
-    """Returns the reply; raises a VastskyError if it is an error."""
     try:
         reply = bus.call(call, deadline_s)
     except TimeoutError:
@@ -222,7 +221,6 @@ def _not_running() -> UnreachableError:
 
 
 def _bus_error(name: str, text: str, member: str) -> Exception:
-    """Returns the VastskyError for an error of the bus or systemd."""
     if name.startswith(_NOT_STARTED):
         return _not_running()
     match name.removeprefix(_DBUS_ERROR):

@@ -203,7 +203,6 @@ def _print_started(job: Job) -> None:
 
 
 def print_accepted(*, as_json: bool) -> None:
-    """Prints the result of a dry run."""
     if as_json:
         print_json(requests.Done())
     else:
@@ -258,7 +257,6 @@ def _outcome(job: Job) -> str:
 
 
 def job_error(job: Job) -> VastskyError:
-    """Returns the error with which the job failed."""
     message = f"{job.kind} {job.about} failed: {job.message}"
     return from_code(job.error_code, message, job.hint)
 

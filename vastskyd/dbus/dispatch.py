@@ -245,7 +245,6 @@ def _no_object(path: str) -> ProtocolError:
 
 
 def _standard(ref: ObjectRef | None) -> tuple[str, ...]:
-    """Returns the standard interfaces that the object has."""
     everywhere = (_PROPERTIES, _INTROSPECTABLE, _PEER)
     return (*everywhere, _OBJECT_MANAGER) if ref is None else everywhere
 

@@ -27,14 +27,12 @@ def internal_error() -> FailedError:
 
 
 def error_text(error: VastskyError) -> str:
-    """Returns the string that carries the error's message and hint."""
     message = " ".join(error.message.splitlines())
     whole = f"{message}\n{error.hint}" if error.hint else message
     return clean_text(whole)[:MAX_TEXT]
 
 
 def name_and_text(error: VastskyError | ProtocolError) -> tuple[str, str]:
-    """Returns the error name and the string argument of the error's reply."""
     if isinstance(error, ProtocolError):
         return error.name, clean_text(error.message)[:MAX_TEXT]
     return ERROR_PREFIX + error.code, error_text(error)

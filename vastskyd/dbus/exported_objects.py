@@ -66,7 +66,6 @@ class ExportedObjects:
             self._signal(ROOT, _OBJECT_MANAGER, "InterfacesRemoved", "oas", body)
 
     def replace(self, kind: Kind, records: Mapping[ObjectRef, Record]) -> None:
-        """Replaces all objects of this kind."""
         for gone in [ref for ref in self._objects if ref.kind is kind and ref not in records]:
             self.remove(gone)
         for ref, record in records.items():
@@ -87,7 +86,6 @@ class ExportedObjects:
         self._emit(signal)
 
     def send_changed(self, revision: int) -> None:
-        """Sends the manager's signal Changed."""
         self._signal(ROOT, MANAGER.name, "Changed", "x", [revision])
 
     def send_completed(self, job: ObjectRef, error: str, message: str, hint: str) -> None:

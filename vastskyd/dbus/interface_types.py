@@ -174,7 +174,6 @@ class Method:
         return () if self.action is None else (self.action,)
 
     def answer_body(self, answer: Record) -> list[Any]:
-        """Converts the answer to the method's output arguments."""
         if not isinstance(answer, self.answer):
             raise TypeError(f"{self.name} is answered by {type(answer).__name__}")
         if not self.outputs:
@@ -198,7 +197,6 @@ class Method:
         return ":".join(getattr(request, member) for member in self.target)
 
     def call_body(self, request: Record, wrap: Wrap) -> list[Any]:
-        """Converts a request to the method's input arguments."""
         written = record_out(request, wrap)
         options = {}
         for name in self.option_names:
@@ -277,7 +275,6 @@ class Interface(msgspec.Struct, frozen=True):
         return prop.signature or signature(members(self.record)[prop.member].type, prop.member)
 
     def values(self, record: Record) -> dict[str, Any]:
-        """Returns the values of all properties of the object that the record describes."""
         answer = {}
         for prop in self.properties:
             kind = self.signature_of(prop)

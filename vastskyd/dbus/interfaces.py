@@ -700,7 +700,6 @@ def show_request(ref: ObjectRef) -> Record | None:
 
 
 def method_for(request: type[Record]) -> tuple[Interface, Method]:
-    """Returns the method that carries requests of this type, and its interface."""
     return next(
         (interface, method)
         for interface in INTERFACES

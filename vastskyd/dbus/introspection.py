@@ -87,13 +87,11 @@ def _arguments(arguments: Iterable[Typed], direction: str = "") -> list[str]:
 
 
 def root_xml() -> str:
-    """Describes the root object."""
     manager = interface_xml(MANAGER, announced=True)
     return _node(manager + _PROPERTIES + _OBJECT_MANAGER, tuple(Kind))
 
 
 def object_xml(ref: ObjectRef, *, announced: bool) -> str:
-    """Describes an object below the root."""
     return _node(interface_xml(OF_KIND[ref.kind], announced=announced) + _PROPERTIES)
 
 

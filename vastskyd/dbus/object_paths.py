@@ -40,7 +40,6 @@ class ObjectRef(msgspec.Struct, frozen=True):
 
     @staticmethod
     def parse(path: str) -> "ObjectRef | None":
-        """Returns the object that a path refers to, or None if the path is not an object's."""
         directory, _, element = path.removeprefix(f"{ROOT}/").partition("/")
         if not path.startswith(f"{ROOT}/") or directory not in tuple(Kind):
             return None
@@ -73,7 +72,6 @@ def decode(element: str) -> str | None:
 
 
 def ref_of(record: Record) -> ObjectRef | None:
-    """Returns the object that the record describes, or None if it does not describe an object."""
     match record:
         case NodeView():
             return ObjectRef(Kind.NODE, record.id)
@@ -89,7 +87,6 @@ def ref_of(record: Record) -> ObjectRef | None:
 
 
 def display_name(record: Record) -> str:
-    """Returns the display name of the object that the record describes."""
     match record:
         case NodeView():
             return record.id

@@ -61,7 +61,6 @@ class DbusServer:
         bus.add_message_handler(self._on_message)
 
     def start(self) -> None:
-        """Starts to export this host's objects."""
         self._sync.update()
         self._syncing = asyncio.create_task(self._keep_syncing(), name="object sync")
 

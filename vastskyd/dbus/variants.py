@@ -138,7 +138,6 @@ def member_to_dbus(record: Record, name: str, wrap: Wrap = variant) -> Any:
 
 
 def record_out(record: Record, wrap: Wrap = variant) -> dict[str, Any]:
-    """Converts a record to a{sv}."""
     answer = {}
     for name, member in members(type(record)).items():
         value = member_to_dbus(record, name, wrap)

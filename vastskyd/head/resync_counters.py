@@ -39,7 +39,6 @@ class ResyncCounters:
         self._legs = {extent: leg for extent, leg in self._legs.items() if extent in filling}
 
     async def add_counts(self, status: VolumeStatus) -> VolumeStatus:
-        """Returns the status with the bytes written to each leg."""
         if not self._legs:
             return status
         segments = []

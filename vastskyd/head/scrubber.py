@@ -155,7 +155,6 @@ class Scrubber:
             self._end(array, partial(self._md.end_bad_block_logs, array))
 
     def add_progress(self, status: VolumeStatus) -> VolumeStatus:
-        """Returns the status with the progress of the volume's scrubs."""
         if not any(volume == status.id for volume, _ in self._scrubs):
             return status
         segments = tuple(

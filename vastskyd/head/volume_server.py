@@ -233,7 +233,6 @@ class VolumeServer:
         return [(served, report) for served, report in found if served and report]
 
     def with_report(self, spec: VolumeSpec, status: VolumeStatus) -> VolumeStatus:
-        """Returns the status with the report of the volume's services, if it has any."""
         services = self._services.get(spec.id)
         problem = self._listing_problem
         report = ServiceReport(problem=problem) if services is None else services.report()

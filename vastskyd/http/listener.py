@@ -57,7 +57,6 @@ class HttpListener:
             self._changed.set()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
         while True:
             self._changed.clear()
             servers: list[asyncio.Server] = []

@@ -70,7 +70,6 @@ class HttpServer:
         self._connections = 0
 
     async def connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Serves one connection."""
         self._connections += 1
         try:
             await self._serve(reader, writer)

@@ -28,7 +28,6 @@ _RELOADS = (
 
 
 def main(*, remove: bool, dry_run: bool) -> int:
-    """Returns the exit status."""
     installer = Installer(ROOT, _run, locate, dry_run=dry_run)
     try:
         if os.geteuid() != 0 and not dry_run:

@@ -34,7 +34,6 @@ class Environment(msgspec.Struct, frozen=True):
 
 
 def locate() -> Environment:
-    """Returns the installation that is running."""
     recorded = {
         file.name: Path(str(file.locate()))
         for distribution in list(metadata.distributions(name="vastskyd"))[:1]

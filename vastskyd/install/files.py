@@ -27,7 +27,6 @@ _PROGRAM_DIRECTORY = re.compile(rb"/usr/bin(?=/vastsky(?:d|ctl|-objects)\b)")
 
 
 def render(environment: Environment, root: Path) -> dict[Path, bytes]:
-    """Returns the contents of each file to install."""
     files = {}
     for pattern, directory in DESTINATIONS.items():
         sources = sorted(environment.source.glob(pattern))

@@ -28,7 +28,6 @@ def of_device(kernel_name: str) -> tuple[str, ...]:
 
 
 def without_udev(found: Iterable[str]) -> tuple[str, ...]:
-    """Returns the users in `found` without udev."""
     return tuple(user for user in found if not user.startswith(_UDEV))
 
 

@@ -11,8 +11,6 @@ UNREACHABLE_EVENT_S = 3.0
 
 
 class ReportedAbsences(msgspec.Struct, frozen=True):
-    """The unreachable nodes and networks for which an event was emitted."""
-
     nodes: frozenset[NodeId] = frozenset()
     networks: frozenset[tuple[NodeId, int]] = frozenset()
 

@@ -363,7 +363,6 @@ class Certifier:
 
 
 def _has_completed_step(answer: peer_requests.Trusting | None, cas: ClusterCas) -> bool:
-    """Returns whether the host has completed the current rotation step."""
     if answer is None or answer.old_servers:
         return False
     if cas.next is not None:

@@ -67,7 +67,6 @@ class RecordStore:
         await self.commit(probe)
 
     def with_error(self, status: ClusterStatus) -> ClusterStatus:
-        """Returns the status with the store's error added to its problems."""
         if not self.error:
             return status
         message = f"manager {status.manager} cannot write its records: {self.error}"

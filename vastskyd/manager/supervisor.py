@@ -144,7 +144,6 @@ class ManagerSupervisor:
             raise DamagedError(f"its database belongs to cluster {', '.join(clusters)}")
 
     def _restored(self) -> ClusterState | None:
-        """Returns the records of a backup, if one was restored."""
         try:
             found = read(self._database.restored())
         except (DamagedError, DeviceError) as error:

@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
 
 def metrics_listener(families: Families, settings: Settings) -> HttpListener:
-    """Returns the metrics listener, which calls `families` for each scrape."""
     return HttpListener("metrics", partial(_load, families), settings)
 
 

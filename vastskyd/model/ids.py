@@ -72,7 +72,6 @@ def volume_name(text: str) -> str:
 
 
 def class_name(text: str) -> str:
-    """Validates the name of a disk class."""
     if not _CLASS_NAME.fullmatch(text):
         raise InvalidError(
             f"{text!r} is not a class name",

@@ -13,7 +13,6 @@ _EPOCHS_MARGIN = 1000
 
 
 def generation_of(revision: int) -> int:
-    """Returns the manager generation of a desired state's revision."""
     return revision >> _CHANGES_BITS
 
 

@@ -108,7 +108,6 @@ class Backup(msgspec.Struct, frozen=True):
 
 
 def collect(state_dir: Path, now_s: float) -> Backup:
-    """Returns a backup of this host."""
     identity = identity_file.load(state_dir)
     if identity is None:
         raise NotFoundError("this host belongs to no cluster", hint=NO_CLUSTER)
@@ -155,7 +154,6 @@ def _files(state_dir: Path) -> tuple[dict[str, str], dict[str, str]]:
 
 
 def write(backup: Backup, output: IO[bytes]) -> None:
-    """Writes the archive to a file or a pipe."""
     identity = msgspec.json.format(msgspec.json.encode(backup.identity), indent=2) + b"\n"
     contents = {identity_file.FILE_NAME: identity}
     contents |= {name: text.encode("ascii") for name, text in backup.texts.items()}

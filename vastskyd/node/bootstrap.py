@@ -258,7 +258,6 @@ def init_cluster(
 
 
 def _first_roles(request: InitCluster, config: Config) -> tuple[Role, ...]:
-    """Returns the roles of the cluster's first host."""
     roles = _roles(request.roles or config.roles or tuple(Role))
     if Role.MANAGER not in roles:
         raise InvalidError(

@@ -124,7 +124,6 @@ class Certificates:
         return answer, tell
 
     async def run(self) -> None:
-        """Runs until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._renewal_loop(), name="renewal")
             group.create_task(self._renew_servers(), name="certificates of export servers")

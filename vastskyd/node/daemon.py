@@ -492,7 +492,6 @@ class Host:
         self._view_changed.clear()
 
     def _problems(self) -> tuple[str, ...]:
-        """Returns this host's own problems, as sentences."""
         problems = [] if self._member is None else list(self._member.progress.problems())
         if expired := self._certificate_expired():
             return (f"{expired}: {rejoin_hint('this host')}", *problems)

@@ -37,7 +37,6 @@ class ManagerClient:
         self._slots = asyncio.Semaphore(most)
 
     async def forward(self, request: Record) -> Record:
-        """Sends one of methods.ADMIN_REQUESTS and returns the manager's answer."""
         try:
             async with asyncio.timeout(_SLOT_TIMEOUT_S):
                 await self._slots.acquire()

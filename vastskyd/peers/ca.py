@@ -263,7 +263,6 @@ def check_issued(certificate: x509.Certificate, ca: x509.Certificate) -> None:
 
 
 def check_certificate_key(certificate: x509.Certificate, key: NodeKey) -> None:
-    """Raises DamagedError unless the certificate is for this key."""
     if certificate.public_key() != key.key.public_key():
         raise DamagedError("the certificate is for another key")
 

@@ -169,7 +169,6 @@ class PeerHub:
             session.disconnect(reason)
 
     async def probe(self, node: NodeId, addresses: tuple[str, ...], port: int) -> bool:
-        """Returns whether the node's vastskyd answers a hello at any of the addresses."""
         try:
             stream = await self._open(node, addresses, port)
             try:

@@ -33,8 +33,6 @@ SAME_VERSION: Final = "check that `vastskyd --version` is the same on all hosts"
 
 
 class Purpose(StrEnum):
-    """Why a node connects."""
-
     SESSION = "session"
     PROBE = "probe"  # a liveness check
     CALL = "call"  # a single request, independent of any session; since level 1
@@ -172,7 +170,6 @@ def decode_hello(params: msgspec.Raw) -> Hello:
 
 
 def decode_welcome(response: Response) -> Welcome:
-    """Decodes the answer to a hello, or raises the error that the peer returned."""
     _raise_error(response)
     try:
         return _WELCOME.decode(response.result)
@@ -181,7 +178,6 @@ def decode_welcome(response: Response) -> Welcome:
 
 
 def decode_answer(request: type[Record], response: Response) -> Record:
-    """Decodes the answer to a request, or raises the error that the peer returned."""
     _raise_error(response)
     try:
         answer = _RESULTS[request].decode(response.result)

@@ -49,7 +49,6 @@ def first_of(directory: Path, name: str, ending: str) -> Path:
 
 
 def replace_link(path: Path, target: str | Path) -> None:
-    """Replaces the link atomically."""
     if path.is_symlink() and path.readlink() == Path(target):
         return
     temporary = path.with_name(path.name + TEMPORARY)

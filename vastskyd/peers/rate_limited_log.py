@@ -30,7 +30,6 @@ class RateLimitedLog:
             self._logger.warning("%s: %s", peer, message, extra={"EVENT": event, "PEER": peer})
 
     def internal_error(self, event: str, peer: str, message: str) -> None:
-        """Logs an internal error with its traceback."""
         if self._is_due(event, peer):
             self._logger.exception("%s: %s", peer, message, extra={"EVENT": event, "PEER": peer})
 

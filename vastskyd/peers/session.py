@@ -90,7 +90,6 @@ class Session:
             self._task.add_done_callback(lambda _: callback(self))
 
     async def finished(self) -> None:
-        """Returns when the session and all its tasks have ended."""
         if self._task is not None:
             await asyncio.wait({self._task})
 

@@ -118,8 +118,6 @@ class Disks(Protocol):
 
 
 class Smart(Protocol):
-    """Reads the SMART data of disks."""
-
     async def read(self, path: str, *, wake: bool = False) -> SmartReading | None:
         """Returns None for a disk in standby, unless `wake` is set. If the disk does not exist or
         has no SMART data, the reading's health is unknown and its reason says so. Raises

@@ -40,8 +40,6 @@ class ServedVolume(msgspec.Struct, frozen=True):
 
 
 class ServiceStatus(msgspec.Struct, frozen=True):
-    """The state of a volume's steps."""
-
     mounted: bool = False
     ready: bool = False
     """Whether all steps have started, and clients can reach the address."""

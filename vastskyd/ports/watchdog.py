@@ -112,7 +112,6 @@ class Watchdog:
             self.changed()
 
     def problems(self) -> tuple[str, ...]:
-        """Returns the current problems of all loops, as sentences."""
         since_s = self._clock.monotonic_s() - PROBLEM_EXPIRY_S
         found = {name: f.message for name, f in self._failing.items() if f.last_s > since_s}
         found |= {what: message for what, message in self._problems.items() if message}

@@ -129,7 +129,6 @@ class DaemonCluster:
         self.world.start_daemon(name, self.member)
 
     def state(self) -> ClusterState:
-        """Returns the records that the manager has committed."""
         store = self.records
         version = (id(store), store.commits)
         if self._seen is None or self._seen[0] != version:

@@ -36,7 +36,6 @@ HOST: contextvars.ContextVar[str] = contextvars.ContextVar("host")
 
 
 def context_of(host: str) -> contextvars.Context:
-    """Returns a context that contains only the host."""
     context = contextvars.Context()
     context.run(HOST.set, host)
     return context
@@ -222,7 +221,6 @@ class SimLoop(asyncio.BaseEventLoop):
                 return
 
     def _advance(self) -> None:
-        """Advances the time to the next timer."""
         while self._timers:
             when_s, _, timer = self._timers[0]
             if not timer._cancelled:
@@ -349,7 +347,6 @@ class Signal:
             self._waiters.pop(waiter, None)
 
     async def wait_for(self, timeout_s: float) -> bool:
-        """Waits for the signal, and returns whether it fired in time."""
         loop = asyncio.get_running_loop()
         waiter: asyncio.Future[bool] = loop.create_future()
         timer = loop.call_later(timeout_s, _expire, waiter)

@@ -59,7 +59,6 @@ class FakeNetwork:
         self.changed.fire()
 
     def heal(self) -> None:
-        """Repairs all cuts."""
         self._data.clear()
         self._control.clear()
         self.changed.fire()

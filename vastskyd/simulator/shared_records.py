@@ -24,8 +24,6 @@ Deletes = tuple[tuple[str, str], ...]
 
 
 class SharedMembers:
-    """The state that all members of the store share."""
-
     def __init__(
         self, network: FakeNetwork, spawn: Callable[[Coroutine[Any, Any, Any]], object]
     ) -> None:
@@ -70,8 +68,6 @@ class SharedMembers:
 
 
 class FakeSharedRecords:
-    """Implements ports.SharedRecords for one daemon."""
-
     def __init__(
         self,
         members: SharedMembers,
@@ -168,15 +164,12 @@ class SharedStore:
         await asyncio.sleep(self._rng.uniform(0.001, 0.02))
 
     async def _commit_late(self, puts: Puts, deletes: Deletes) -> None:
-        """Applies a delayed commit."""
         await asyncio.sleep(self._rng.uniform(0, LATE_MAX_S))
         if self._opening == self._members.opening:
             self.commit(puts, deletes)
 
 
 class FakeManagerMembers:
-    """Implements ports.ManagerMembers for one daemon."""
-
     def __init__(self, members: SharedMembers, host: str, door: Door) -> None:
         self.limits = members.limits
         self._members = members

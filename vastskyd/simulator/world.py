@@ -59,8 +59,6 @@ _SHUFFLED_NETWORKS = ("192.168.1", "10.9.0", "10.10.0", "172.16.0")
 
 @dataclass(frozen=True)
 class DaemonPorts:
-    """All ports that a daemon gets."""
-
     node: NodeId
     roles: tuple[Role, ...]
     addresses: tuple[str, ...]
@@ -513,7 +511,6 @@ class World:
             self.network.changed.fire()
 
     def thaw(self, host: str) -> None:
-        """Resumes a frozen host."""
         if host in self.network.frozen:
             self.log(f"{host} goes on")
             del self.network.frozen[host]

@@ -558,7 +558,6 @@ class StorageRole:
     def _with_disks(
         self, desired: StorageDesiredState, report: StorageReportedState
     ) -> StorageReportedState:
-        """Returns the report with the present state of the disks."""
         settled = self._clock.monotonic_s() - self._started_s >= _SETTLE_S
         statuses = self._enrolled.statuses(desired.disks, settled=settled)
         disks = tuple(map(self._zeroing.with_progress, statuses))

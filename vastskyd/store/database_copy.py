@@ -35,7 +35,6 @@ def copy_database(path: Path) -> bytes:
 
 
 def content_of(rows: Iterable[tuple[str, str, bytes]]) -> bytes:
-    """Returns the content of a database file with these records."""
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as memory:
         migrate(Path(":memory:"), memory, MIGRATIONS)
         memory.execute("BEGIN")

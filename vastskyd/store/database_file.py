@@ -47,7 +47,6 @@ class SqliteDatabaseFile:
         return self._store
 
     def restored(self) -> Iterator[tuple[str, str, bytes]]:
-        """Yields the records of a backup that was restored, if there is one."""
         try:
             content = self._path.with_name(RESTORED).read_bytes()
         except FileNotFoundError:

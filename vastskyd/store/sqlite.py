@@ -69,7 +69,6 @@ class SqliteStore:
             raise
 
     def load(self) -> dict[str, dict[str, bytes]]:
-        """Returns the content of all records by kind and key."""
         records: dict[str, dict[str, bytes]] = {}
         for kind, key, content in self.rows():
             records.setdefault(kind, {})[key] = content
@@ -127,7 +126,6 @@ class SqliteStore:
     async def commit_in_thread(
         self, puts: tuple[tuple[str, str, bytes], ...], deletes: tuple[tuple[str, str], ...]
     ) -> None:
-        """Like `commit`, without blocking the event loop."""
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(self._thread, self.commit, puts, deletes)
 
@@ -248,7 +246,6 @@ def _version(path: Path, connection: sqlite3.Connection) -> int:
 
 
 def vastsky_error(path: Path, error: sqlite3.Error) -> VastskyError:
-    """Converts an SQLite error to a VastskyError."""
     code = _code(error)
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
         return DamagedError(f"{path} is damaged: {error}", hint=_RESTORE)

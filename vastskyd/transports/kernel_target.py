@@ -45,8 +45,6 @@ class TargetSetup(Protocol):
 
 
 class KernelTarget:
-    """Controls vastskyd's kernel targets of one transport on this host."""
-
     def __init__(self, setup: TargetSetup, calls: Calls, run: Runner) -> None:
         self._setup = setup
         self._calls = calls

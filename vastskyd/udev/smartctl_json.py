@@ -329,7 +329,6 @@ def _messages(found: dict[str, Any]) -> list[str]:
 
 
 def _get(found: object, *keys: str) -> Any:
-    """Returns the value at this path of keys; None if there is none."""
     for key in keys:
         if not isinstance(found, dict):
             return None

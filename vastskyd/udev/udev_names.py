@@ -69,8 +69,6 @@ class UdevProperties(msgspec.Struct, frozen=True):
 
 
 class _Entry(msgspec.Struct, frozen=True):
-    """A device's entry in udev's database."""
-
     links: tuple[str, ...] = ()
     properties: UdevProperties = UdevProperties()
 

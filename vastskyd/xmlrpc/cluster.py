@@ -49,7 +49,6 @@ class Cluster:
         return found
 
     async def _all(self, request: requests.Paged, answer: type[A]) -> A:
-        """Fetches all pages of a list and joins them."""
         found = await self.ask(request, answer)
         while token := getattr(found, "next", ""):
             more = msgspec.structs.replace(request, after=token)

@@ -41,6 +41,5 @@ class FaultError(Exception):
 
 
 def fault_of(error: VastskyError) -> FaultError:
-    """Converts an error to the equivalent fault."""
     code = next((code for kind, code in _CODES if isinstance(error, kind)), INTERNAL)
     return FaultError(code, f"{error.message} ({error.hint})" if error.hint else error.message)

@@ -121,7 +121,6 @@ def _space(disks: list[views.DiskView]) -> dict[str, int]:
 
 
 def _rebuilds(volume: views.VolumeView) -> list[views.LegView]:
-    """Returns the legs that are being rebuilt."""
     legs = (leg for segment in volume.segments for leg in segment.legs)
     return [leg for leg in legs if leg.condition == LegCondition.RECOVERING]
 

@@ -84,7 +84,6 @@ def create_all(
     no_wait: bool,
     as_json: bool,
 ) -> None:
-    """Creates a snapshot for each VOLUME[@SNAPSHOT]."""
     changes = {}
     for name in names:
         volume, snapshot_name = split_name(name)

@@ -148,7 +148,6 @@ def _updates(origin: views.OriginView) -> str:
 
 
 def backup_properties(volume: views.VolumeView) -> list[tuple[str, str]]:
-    """Returns the lines of `volume show` about backups."""
     if (origin := volume.origin) and origin.backup:
         text = f"{origin.backup} on {origin.target}; {_updates(origin)}"
         return [("Standby of", text), ("Update error", origin.error)]

@@ -91,7 +91,6 @@ def print_json(record: Record, *, one_line: bool = False, changed: bool | None =
 
 
 def columns(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Returns the rows as lines with aligned columns."""
     if not rows:
         return []
     rows = [[cell(each) for each in row] for row in rows]
@@ -108,7 +107,6 @@ def print_properties(properties: Sequence[tuple[str, str]]) -> None:
 
 
 def print_list(title: str, lines: Sequence[str]) -> None:
-    """Prints the lines below their title; nothing if there are none."""
     if lines:
         say(f"\n{title}:")
     for line in lines:
@@ -116,7 +114,6 @@ def print_list(title: str, lines: Sequence[str]) -> None:
 
 
 def interactive() -> bool:
-    """Whether the user can be prompted."""
     return sys.stdin.isatty() and sys.stdout.isatty()
 
 

@@ -134,7 +134,6 @@ def _show_segments(view: views.VolumeView) -> None:
 
 
 def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
-    """Returns the rows that describe how the volume is served."""
     service = view.service
     if service is None or service.kind is ServiceKind.ISCSI:
         return (("iSCSI address", view.served_address),)
@@ -152,7 +151,6 @@ def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
 
 
 def print_snapshots(snapshots: Iterable[tuple[str, views.SnapshotView]]) -> None:
-    """Prints a table of snapshots, given as pairs of a volume name and a snapshot."""
     print_table(_SNAPSHOT_COLUMNS, [_snapshot_row(*each) for each in snapshots])
 
 
@@ -205,7 +203,6 @@ def _snapshot_row(volume: str, snapshot: views.SnapshotView) -> tuple[str, ...]:
 
 
 def show_snapshot(name: str, view: views.SnapshotView) -> None:
-    """Prints a snapshot, with its full name."""
     print_properties(
         (
             ("Snapshot", name),

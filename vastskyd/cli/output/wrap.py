@@ -17,7 +17,6 @@ _DEFAULT_SIZE = (80, 24)  # columns and lines
 
 
 def stream_width(stream: TextIO) -> int | None:
-    """Returns the width of the terminal that `stream` writes to; None if it is not a terminal."""
     if not stream.isatty() or os.environ.get("TERM") == "dumb":
         return None
     try:

@@ -59,7 +59,6 @@ def access_of(capabilities: Sequence[Message]) -> Access:
 
 
 def size_in(wanted: Message, minimum_bytes: int, default_bytes: int = GIB) -> int:
-    """Returns the size for a CapacityRange."""
     if min(wanted.required_bytes, wanted.limit_bytes) < 0:
         raise InvalidError("a capacity cannot be negative")
     default_bytes = min(default_bytes, align_down(wanted.limit_bytes or default_bytes))

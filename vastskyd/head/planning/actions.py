@@ -112,7 +112,6 @@ class UnmapLeg(DeviceAction, frozen=True):
 
 
 def _array_names(volume: VolumeId, segment: int) -> tuple[str, str]:
-    """Returns the array's UUID and name."""
     return array_uuid(volume, segment), f"{volume}-{segment}"
 
 

@@ -18,8 +18,6 @@ class Difference(msgspec.Struct, frozen=True):
 
 
 class Patch(msgspec.Struct, frozen=True):
-    """A write that repairs one copy."""
-
     copy: int
     offset_bytes: int
     content: bytes

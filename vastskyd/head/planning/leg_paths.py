@@ -79,7 +79,6 @@ def has_other_mode(leg: LegSpec, path: LegPath) -> bool:
 
 
 def legs_changed(actions: Iterable[Action]) -> frozenset[LegName]:
-    """Returns the legs whose multipath devices the actions change."""
     kinds = (SetUpMultipath, StopQueueing, FailLegIo, UnmapLeg)
     return frozenset(action.name for action in actions if isinstance(action, kinds))
 

@@ -83,7 +83,6 @@ def pool_table(spec: VolumeSpec, devices: tuple[str, ...]) -> PoolTable:
 
 
 def first_bytes(targets: tuple[LinearTarget, ...], size_bytes: int) -> tuple[LinearTarget, ...]:
-    """Returns the parts that hold the first `size_bytes`."""
     return byte_range(targets, 0, size_bytes)
 
 
@@ -208,7 +207,6 @@ def _deleted_versions(draft: Draft, pool: PoolSpec) -> set[int]:
 
 
 def _ciphers(draft: Draft) -> set[int]:
-    """Returns the snapshots that have a cipher device."""
     return {each for each in draft.observed.ciphers.get(draft.spec.id, {}) if each is not None}
 
 
@@ -250,7 +248,6 @@ def _map_snapshot(
 
 
 def report_of(draft: Draft) -> PoolReport | None:
-    """Returns what the head reports of the volume's pool."""
     seen = draft.observed.pools.get(draft.spec.id)
     if seen is None or not seen.made or draft.spec.pool is None:
         return None

@@ -17,8 +17,6 @@ _SET_RESERVE_BYTES = 64 * MIB
 
 
 class ServiceGoal(msgspec.Struct, frozen=True):
-    """The wanted state of a volume's services."""
-
     served: ServedVolume | None = None
     """None stops them."""
     leaving: bool = False

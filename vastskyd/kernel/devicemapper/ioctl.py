@@ -102,7 +102,6 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 def udev_flags(uuid: str) -> UdevFlag:
-    """Returns the udev flags for the device with this UUID."""
     if (VolumeDeviceName.parse(uuid) or UseName.parse(uuid)) is not None:
         return UNPROBED if uuid.endswith(GUEST_SUFFIX) else PUBLIC
     return INTERNAL if SnapshotDeviceName.parse(uuid) is None else UNPROBED

@@ -70,7 +70,6 @@ def _send(dm_name: str, message: str) -> None:
 
 
 def _conditions(name: MultipathName) -> tuple[tuple[str, PathCondition], ...]:
-    """Returns the condition of each of the leg's paths, by device number."""
     answer = ioctl.call(Command.TABLE_STATUS, name.dm_name(), flags=Flag.NOFLUSH)
     return tables.read_leg_status(answer.targets)
 

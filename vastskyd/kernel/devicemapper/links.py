@@ -41,7 +41,6 @@ def has(name: str) -> bool:
 
 
 def is_made(name: str, device: str) -> bool:
-    """Returns whether the device's link under /dev exists."""
     return _leads_to(_by_name(name), device)
 
 

@@ -35,7 +35,6 @@ def taken(name: str, by: str, wanted: str) -> VastskyError:
 
 
 def _named(uuid: str) -> str | None:
-    """Returns the name of the device with this UUID."""
     for device in sysfs.names(sysfs.BLOCK):
         if sysfs.attribute(sysfs.BLOCK / device / "dm" / "uuid") == uuid:
             return sysfs.attribute(sysfs.BLOCK / device / "dm" / "name")

@@ -190,7 +190,6 @@ def data_offset_bytes(array: str, member: str) -> int | None:
 
 
 def array_of(member: str) -> str | None:
-    """Returns the array that the device is a member of."""
     holders = sysfs.names(sysfs.BLOCK / member / "holders")
     return next((name for name in holders if name.startswith("md")), None)
 

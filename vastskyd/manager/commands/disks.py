@@ -15,7 +15,6 @@ from vastskyd.model.state.reported_state import CandidateStatus
 
 
 def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
-    """Starts enrolling the disk and returns the job."""
     node = context.records.node(request.node)
     if Role.STORAGE not in node.roles:
         hint = f"add it: `vastskyctl node set {node.id} --role storage,head`"

@@ -28,8 +28,6 @@ _MANAGERS = "managers are chosen later: `vastskyctl cluster set --manager NODE`"
 
 
 class Issuer(Protocol):
-    """The interface to the cluster's CA."""
-
     def issue(
         self, csr_pem: str, node: NodeId, addresses: tuple[str, ...], *, is_manager: bool = False
     ) -> str:

@@ -127,7 +127,6 @@ def set_volume_transport(context: PlanningContext, request: requests.SetVolumeTr
 
 
 def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
-    """Returns the heads, or raises an error if one cannot be a standby head."""
     for name in heads:
         if Role.HEAD not in context.records.node(name).roles:
             raise ConflictError(f"node {name} does not have the head role", hint=HEAD_ROLE_HINT)

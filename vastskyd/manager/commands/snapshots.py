@@ -67,7 +67,6 @@ def create_snapshot(context: PlanningContext, request: CreateSnapshot) -> Job:
 
 
 def _check_count(volume: Volume, pool: Pool) -> None:
-    """Raises ConflictError if the volume cannot have one more snapshot now."""
     if len(pool.snapshots) >= SNAPSHOTS_MAX:
         raise ConflictError(
             f"volume {volume.name} has {SNAPSHOTS_MAX} snapshots, and cannot have more",

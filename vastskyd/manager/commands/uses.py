@@ -128,7 +128,6 @@ def move_head(context: PlanningContext, volume: Volume, head: NodeId) -> Job:
 
 
 def _job(context: PlanningContext, kind: JobKind, volume: Volume, node: NodeId | None) -> Job:
-    """Returns the job that is running for this purpose, or a new one."""
     for job in context.running_jobs(kind, subject=volume.id, node=node or ""):
         return job
     job = msgspec.structs.replace(context.start_job(kind, volume.id, volume.name), node=node or "")

@@ -118,7 +118,6 @@ def _requested_volume(context: PlanningContext, request: CreateVolume) -> Volume
 
 
 def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
-    """Deletes a detached volume and returns the completed job."""
     volume = context.records.volume(request.volume)
     deletion.check_deletion(context, volume)
     attachment = volume.user_attachment()

@@ -277,7 +277,6 @@ def healths(context: PlanningContext) -> Healths:
 
 
 def disk_state(context: PlanningContext, disk: Disk) -> str:
-    """Returns the disk's state as views and metrics show it."""
     is_unreachable = disk.state in SERVING and not context.node_status[disk.node].online
     return UNREACHABLE if is_unreachable else disk.state.value
 
@@ -293,7 +292,6 @@ def smart_warnings(context: PlanningContext, disk: Disk) -> list[str]:
 
 
 def cluster_health(healths: Healths, *, has_problems: bool) -> str:
-    """Returns the cluster's health: ok, degraded or critical."""
     if {health for health, _ in healths.values()} & CRITICAL:
         return "critical"
     return "degraded" if has_problems else "ok"

@@ -199,7 +199,6 @@ def waiting_for_head(context: PlanningContext, volume: Volume, action: str) -> s
 
 
 def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) -> str:
-    """Describes the copying of data to these legs."""
     statuses = leg_statuses(context, volume)
     found = [statuses[extent] for extent in extents if extent in statuses]
     running = [each.extent for each in found if each.condition is LegCondition.RECOVERING]

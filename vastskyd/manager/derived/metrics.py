@@ -151,7 +151,6 @@ _Problems = Counter[tuple[str, str]]
 def manager_metrics(
     look: Look, passes: int, passes_s: float, commits_s: float, *, is_writable: bool
 ) -> Steps:
-    """Yields all of the manager's metric families."""
     yield single(PASSES, passes)
     yield single(PASS_TIME, passes_s)
     yield single(COMMIT_TIME, commits_s)

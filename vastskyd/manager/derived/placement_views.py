@@ -49,7 +49,6 @@ def plan_rebalance(context: PlanningContext, request: PlanRebalance) -> Rebalanc
 
 
 def placement_notes(context: PlanningContext) -> list[str]:
-    """Returns the notes for `status`."""
     jobs, records = moving_jobs(context), context.records
     is_running = any(job.kind is JobKind.REBALANCE for job in jobs)
     notes = [] if is_running else [_suggestion(context)]

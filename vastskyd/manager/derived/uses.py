@@ -14,7 +14,6 @@ from vastskyd.model.state.use_state import UserSpec, UseSpec
 
 
 def use_specs(context: PlanningContext, node: NodeId) -> tuple[UseSpec, ...]:
-    """Returns the uses of a host."""
     ids = sorted(context.records.indexes.used_on.get(node, ()))
     return tuple(
         _use_spec(context, volume, use)

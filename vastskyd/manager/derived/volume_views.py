@@ -378,7 +378,6 @@ def _connection_obstacle(node: NodeId | None, head: NodeId) -> str:
 
 
 def service_view(context: PlanningContext, volume: Volume) -> ServiceView | None:
-    """Returns the view of the volume's services, or None if it is not served."""
     serving = volume.serving
     if serving is None:
         return None

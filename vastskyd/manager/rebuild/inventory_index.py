@@ -17,16 +17,12 @@ from vastskyd.model.protocol.host_inventory import (
 
 
 class LocatedDisk(msgspec.Struct, frozen=True):
-    """A disk, with the host that reported it."""
-
     node: NodeId
     inventory: DiskInventory
     description: DiskDescription
 
 
 class LocatedExtent(msgspec.Struct, frozen=True):
-    """An extent, with its host and disk."""
-
     node: NodeId
     disk: DiskId
     record: ExtentRecord

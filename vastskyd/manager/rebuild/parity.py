@@ -28,7 +28,6 @@ def volume_layout(record: ExtentRecord) -> Layout:
 
 
 def leg_count(record: ExtentRecord) -> int:
-    """Returns how many legs the record's segment should have."""
     return record.parity.legs if record.parity else record.segment_copies or record.copies
 
 

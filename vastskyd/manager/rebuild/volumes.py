@@ -95,8 +95,6 @@ def rebuild(source: RebuildInput) -> Rebuilt:
 
 
 class _Rebuilding:
-    """The state of one rebuild."""
-
     def __init__(self, source: RebuildInput) -> None:
         self._source = source
         self._inventories = InventoryIndex.of(source.hosts)

@@ -46,7 +46,6 @@ def _source_of_leg(context: PlanningContext, leg: Leg) -> VolumeId | None:
 
 
 def source_of(context: PlanningContext, volume: Volume) -> Volume | None:
-    """Returns the volume that this clone still needs, or None."""
     for segment in volume.segments:
         # A segment without its own layout or a layout change has been copied.
         for leg in segment.all_legs() if segment.change or segment.layout else ():

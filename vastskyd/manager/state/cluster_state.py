@@ -76,7 +76,6 @@ class ClusterState:
 
     @cached_property
     def indexes(self) -> Indexes:
-        """The indexes of disks, extents and volumes."""
         return Indexes.of(self.disks.values(), self.extents.values(), self.volumes.values())
 
     def the_cluster(self) -> Cluster:
@@ -116,7 +115,6 @@ class ClusterState:
         return [self.extents[extent] for extent in self.indexes.on_disk.get(disk, ())]
 
     def legs_on(self, disk: DiskId) -> Iterator[tuple[Volume, Segment, Leg]]:
-        """Yields the legs on the disk, with their volumes and segments."""
         found = (self.leg_of(extent) for extent in self.extents_on(disk))
         yield from (leg for leg in found if leg is not None)
 
@@ -129,7 +127,6 @@ class ClusterState:
         return found
 
     def leg_of(self, extent: Extent) -> tuple[Volume, Segment, Leg] | None:
-        """Returns the leg that uses the extent, with its volume and segment, or None."""
         volume = self.volumes.get(extent.volume)
         if volume is None:
             return None

@@ -376,7 +376,6 @@ class PlanningContext(msgspec.Struct, frozen=True):
         return location(disk, self.records.nodes[disk.node])
 
     def locations(self, extents: Iterable[ExtentId]) -> list[Location]:
-        """Returns the locations of the extents whose disks are known."""
         disks = [self.records.disk_of(extent) for extent in extents]
         return [self.location(disk) for disk in disks if disk is not None]
 
@@ -410,7 +409,6 @@ class PlanningContext(msgspec.Struct, frozen=True):
             self.records.put(msgspec.structs.replace(extent, state=ExtentState.RELEASED))
 
     def with_leg_states(self, segment: Segment, states: Mapping[ExtentId, LegState]) -> Segment:
-        """Returns the segment with the new states of these legs."""
         legs = tuple(
             msgspec.structs.replace(leg, state=states[leg.extent], since_s=self.wall_s)
             if leg.extent in states

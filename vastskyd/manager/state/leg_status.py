@@ -79,7 +79,6 @@ def is_ready(context: PlanningContext, extent: ExtentId) -> bool:
 
 
 def needs_migration(context: PlanningContext, extent: ExtentId) -> bool:
-    """Returns whether the extent is on a disk that is being evacuated."""
     disk = context.records.disk_of(extent)
     return disk is not None and context.is_evacuating(disk)
 

@@ -69,8 +69,6 @@ _TIME_NAME = re.compile(r"\d{8}-\d{6}")
 
 
 class PoolSpace(msgspec.Struct, frozen=True):
-    """An amount of thin metadata space and of data space."""
-
     metadata_bytes: int
     data_bytes: int
 
@@ -118,7 +116,6 @@ def thin_data_bytes(size_bytes: int, *, zeroed: bool) -> int:
 
 
 def thin_space(data_bytes: int, pool: Pool) -> PoolSpace:
-    """Returns the space of a new pool with this much data space."""
     return PoolSpace(_initial_metadata_bytes(data_bytes, pool), data_bytes)
 
 

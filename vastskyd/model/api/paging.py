@@ -50,7 +50,6 @@ def check_limit(request: Paged) -> None:
 
 
 def joined(first: R, then: R) -> R:
-    """Concatenates the lists of two pages."""
     fields = msgspec.structs.asdict(first).items()
     lists = {name: each + getattr(then, name) for name, each in fields if isinstance(each, tuple)}
     return msgspec.structs.replace(then, **lists)

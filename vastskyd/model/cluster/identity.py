@@ -6,8 +6,6 @@ from vastskyd.model.record import Record
 
 
 class ManagerHost(Record, array_like=True):
-    """The network location of a manager."""
-
     node: NodeId
     addresses: tuple[str, ...]
     port: int

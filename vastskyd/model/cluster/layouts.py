@@ -44,7 +44,6 @@ class LayoutTraits(msgspec.Struct, frozen=True):
         return legs - self.parity_legs if self.parity_legs else 1
 
     def extent_length(self, data_bytes: int, legs: int) -> int:
-        """Returns the length of each extent in a segment with this much data on this many legs."""
         return extent_length(data_bytes, with_array=self.has_array, data_legs=self.data_legs(legs))
 
 
@@ -87,6 +86,5 @@ def needs_alignment_check(volume: Volume) -> bool:
 
 
 def leg_length(volume: Volume, segment: Segment) -> int:
-    """Returns the length of the extents of the segment's current legs."""
     traits = LAYOUTS[volume.layout_of(segment)]
     return traits.extent_length(segment.length_bytes, volume.copies_of(segment))

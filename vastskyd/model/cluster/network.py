@@ -44,7 +44,6 @@ def own_address(text: str) -> Address:
 
 
 def parse_network(text: str) -> Network:
-    """Returns the network, or raises InvalidError."""
     try:
         return ipaddress.ip_network(text)
     except ValueError as error:
@@ -52,7 +51,6 @@ def parse_network(text: str) -> Network:
 
 
 def is_loopback(text: str) -> bool:
-    """Returns whether the text is a loopback address."""
     try:
         address = ipaddress.ip_address(text)
     except ValueError:

@@ -32,12 +32,10 @@ class Parity(SparseRecord):
 
 
 def is_journal(index: int) -> bool:
-    """Returns whether the segment with this index is a journal."""
     return index in JOURNAL_INDEXES
 
 
 def journal_length(data_bytes: int) -> int:
-    """Returns the length of the journal of a segment with this much data."""
     share_bytes = align_up(data_bytes // _JOURNAL_SHARE)
     return max(_JOURNAL_MIN_BYTES, min(share_bytes, _JOURNAL_MAX_BYTES))
 

@@ -67,7 +67,6 @@ class Transport(StrEnum):
 
     @property
     def label(self) -> str:
-        """The protocol's display name."""
         return {"nbd": "NBD", "iscsi": "iSCSI", "nvme": "NVMe over TCP"}[self]
 
     @property
@@ -95,8 +94,6 @@ class FailureDomain(StrEnum):
 
 
 class CaStep(StrEnum):
-    """A step in the rotation of the cluster's CA."""
-
     NONE = "none"
     MADE = "made"  # the new CA exists and is being distributed to hosts
     SIGNS = "signs"  # the new CA issues certificates; the old one is still trusted
@@ -117,8 +114,6 @@ class CaChange(SparseRecord):
 
 
 class Cluster(SparseRecord):
-    """The cluster's own settings."""
-
     ADDED: ClassVar[Mapping[str, int]] = {
         "ca": 1,
         "transport": 1,
@@ -160,8 +155,6 @@ class Cluster(SparseRecord):
 
 
 class Node(SparseRecord):
-    """A host of the cluster."""
-
     ADDED: ClassVar[Mapping[str, int]] = {
         "certified_from_s": 1,
         "certified_until_s": 1,
@@ -396,8 +389,6 @@ HEAD_HAS_VOLUME = (AttachmentState.ATTACHING, AttachmentState.ATTACHED, Attachme
 
 
 class Attachment(SparseRecord):
-    """A volume's attachment to a head."""
-
     ADDED: ClassVar[Mapping[str, int]] = {"boot_id": 2}
 
     head: NodeId
@@ -617,7 +608,6 @@ class Volume(SparseRecord):
         return (*self.segments, *(each for each in self.journals if each.index not in pending))
 
     def segment(self, index: int) -> Segment:
-        """Returns the data segment or journal with this index."""
         if is_journal(index):
             return next(each for each in self.journals if each.index == index)
         return self.segments[index]
@@ -627,7 +617,6 @@ class Volume(SparseRecord):
         return self.for_guest or self.size_bytes % GRAIN_BYTES != 0
 
     def copies_of(self, segment: Segment) -> int:
-        """Returns how many legs the segment should have."""
         return segment.parity.legs if segment.parity else segment.copies or self.copies
 
     def layout_of(self, segment: Segment) -> Layout:

@@ -22,8 +22,6 @@ _OWNER = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,30}")
 
 
 class ServiceKind(StrEnum):
-    """How a volume is served."""
-
     ISCSI = "iscsi"
     MOUNT = "mount"  # mounted for systemd units
     SHARE = "share"  # mounted for NFS or SMB
@@ -31,8 +29,6 @@ class ServiceKind(StrEnum):
 
 
 class ServiceState(StrEnum):
-    """The state of a served volume's services."""
-
     STOPPED = "stopped"  # the volume is detached
     STARTING = "starting"  # also while changed settings are applied
     SERVING = "serving"

@@ -12,8 +12,6 @@ from vastskyd.model.record import PointInTime, Record, SparseRecord
 
 
 class SmartHealth(StrEnum):
-    """A disk's SMART health self-assessment."""
-
     PASSED = "passed"
     FAILING = "failing"
     UNKNOWN = "unknown"

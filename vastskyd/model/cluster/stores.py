@@ -65,8 +65,6 @@ class StorePart(SparseRecord):
 
 
 class StoreSet(SparseRecord):
-    """A set of a store."""
-
     id: int
     volume: VolumeId
     weight: int = WEIGHT_DEFAULT
@@ -134,8 +132,6 @@ class AdoptedVolume(SparseRecord):
 
 
 class StoreSettings(SparseRecord):
-    """The settings of a store."""
-
     ADDED: ClassVar[Mapping[str, int]] = {
         "reclaimed_ms": 3,
         "adopted": 3,

@@ -20,16 +20,12 @@ from vastskyd.model.units import KIB, MIB
 
 
 class ExtentRecordState(StrEnum):
-    """The state of an extent on its disk."""
-
     PREPARING = "preparing"  # being wiped for its volume; holds no data yet
     READY = "ready"
     WIPING = "wiping"  # released: never to be exported again
 
 
 class ExtentRecord(RecoveryMetadata, kw_only=True):
-    """One extent of the disk."""
-
     id: ExtentId
     offset_bytes: int
     length_bytes: int

@@ -24,8 +24,6 @@ WARNED_S: Final = 365 * DAY_S
 
 
 class Validity(Record):
-    """A certificate's validity period."""
-
     begins_s: PointInTime
     ends_s: PointInTime
 

@@ -27,8 +27,6 @@ class DiskInventory(SparseRecord):
 
 
 class ExportServerInventory(SparseRecord):
-    """A running export server and its settings."""
-
     head: NodeId
     port: int
     addresses: tuple[str, ...]

@@ -215,6 +215,5 @@ def _has_default(record: Record, member: str) -> bool:
 
 
 def error_code(error: VastskyError, level: int = LEVEL) -> str:
-    """Returns the code by which a peer of this level knows the error."""
     is_marked = isinstance(error, RefusedError) and level >= _MARKS_REFUSALS
     return RefusedError.peer_code if is_marked else error.code

@@ -76,8 +76,6 @@ class RepositoryStatus(SparseRecord):
 
 
 class RunStatus(SparseRecord):
-    """The progress or the result of a run."""
-
     ADDED: ClassVar[Mapping[str, int]] = {"repositories": 3, "compared": 3}
 
     id: str

@@ -32,15 +32,11 @@ from vastskyd.model.state.use_state import UserSpec, UseSpec
 
 
 class ExtentPresence(StrEnum):
-    """Whether an extent should exist."""
-
     PRESENT = "keep"
     ABSENT = "release"  # wipe it, then delete its record
 
 
 class LegLocation(SparseRecord, array_like=True):
-    """A leg of a segment and the location of its extent."""
-
     extent: ExtentId
     disk: DiskId
     node: NodeId
@@ -147,8 +143,6 @@ class ExtentSpec(SparseRecord):
 
 
 class ExportServerSpec(SparseRecord):
-    """The export server for one head."""
-
     head: NodeId
     port: int
     addresses: tuple[str, ...]
@@ -176,8 +170,6 @@ class CandidateMessage(SparseRecord):
 
 
 class DiskSpec(SparseRecord):
-    """The desired state of a disk."""
-
     ADDED: ClassVar[Mapping[str, int]] = {"disk_class": 2}
 
     id: DiskId
@@ -197,8 +189,6 @@ class DiskSpec(SparseRecord):
 
 
 class StorageDesiredState(SparseRecord):
-    """The disks, extents and export servers that a storage host should have."""
-
     disks: tuple[DiskSpec, ...] = ()
     extents: tuple[ExtentSpec, ...] = ()
     servers: tuple[ExportServerSpec, ...] = ()
@@ -394,8 +384,6 @@ class PoolSpec(SparseRecord):
 
 
 class VolumeSpec(SparseRecord):
-    """The desired state of a volume on the head."""
-
     ADDED: ClassVar[Mapping[str, int]] = {
         "serving": 1,
         "pool": 1,
@@ -437,7 +425,6 @@ class VolumeSpec(SparseRecord):
         return (*self.segments, *self.journals)
 
     def copies_of(self, segment: SegmentSpec) -> int:
-        """Returns how many legs the segment should have."""
         return segment.parity.legs if segment.parity else segment.copies or self.copies
 
     def layout_of(self, segment: SegmentSpec) -> Layout:
@@ -464,8 +451,6 @@ class NodeSettings(SparseRecord):
 
 
 class NodeDesiredState(SparseRecord):
-    """The complete desired state of a node."""
-
     ADDED: ClassVar[Mapping[str, int]] = {"managers": 1, "backups": 2, "settings": 3}
 
     revision: int

@@ -142,8 +142,6 @@ class ExtentStatus(SparseRecord):
 
 
 class StorageReportedState(SparseRecord):
-    """The observed state of a storage host."""
-
     disks: tuple[DiskStatus, ...] = ()
     candidates: tuple[CandidateStatus, ...] = ()
     extents: tuple[ExtentStatus, ...] = ()
@@ -194,16 +192,12 @@ class LegStatus(SparseRecord):
 
 
 class ScrubState(StrEnum):
-    """The state of a segment's scrub."""
-
     RUNNING = "running"
     DONE = "done"
     FAILED = "failed"  # the copies could not be compared; `message` says why
 
 
 class ScrubStatus(SparseRecord):
-    """The progress and result of a segment's scrub."""
-
     order: int
     """The number of the manager's scrub request."""
     state: ScrubState
@@ -332,8 +326,6 @@ class VolumeStatus(SparseRecord):
 
 
 class HeadReportedState(SparseRecord):
-    """The observed state of a head."""
-
     ADDED: ClassVar[Mapping[str, int]] = {
         "missing_packages": 2,
         "allowed_units": 2,

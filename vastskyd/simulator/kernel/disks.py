@@ -287,8 +287,6 @@ def _look(block: DiskBlock) -> tuple[bool, str]:
 
 
 class FakeDisks:
-    """Simulates the port for the disks of one host."""
-
     def __init__(self, kernel: KernelState, door: Door) -> None:
         self._kernel = kernel
         self._door = door

@@ -44,8 +44,6 @@ class FoundLeg:
 
 
 class FakeMd:
-    """Simulates the port for md."""
-
     def __init__(self, kernel: KernelState, door: Door) -> None:
         self._kernel = kernel
         self._door = door

@@ -178,8 +178,6 @@ class NbdBlock(Block):
 
 
 class FakeNbd:
-    """Simulates the initiator of one head."""
-
     def __init__(self, host: Machine, door: Door) -> None:
         self._host = host
         self._kernel = host.kernel

@@ -55,7 +55,6 @@ _STOP_TIMEOUT_S = 5.0
 
 
 def simulate(command: Sequence[str], hosts: str, disk_size: str, *, founded: bool) -> int:
-    """Returns the exit status."""
     if command and command[0] in ("-h", "--help"):
         print(_HELP, end="")
         return 0

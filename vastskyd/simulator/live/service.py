@@ -29,7 +29,6 @@ class Service:
         self._server: DbusServer | None = None
 
     def call(self, coro: Coroutine[Any, Any, T]) -> T:
-        """Runs a coroutine in the service's event loop."""
         return asyncio.run_coroutine_threadsafe(coro, self._loop).result(_CALL_TIMEOUT_S)
 
     def start(self) -> None:

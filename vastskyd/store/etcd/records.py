@@ -39,8 +39,6 @@ Deletes = tuple[tuple[str, str], ...]
 
 
 class EtcdRecords:
-    """The records as the manager of `node` uses them."""
-
     def __init__(self, node: NodeId, gateway: Gateway, database: Path) -> None:
         """`database` is the SQLite file that this host would use as a single manager."""
         self.limits = gateway.limits

@@ -19,7 +19,6 @@ def format_path(name: PathName) -> str:
 
 
 def parse_path(identifier: str) -> PathName | None:
-    """Returns the path's name, None if the device is not vastskyd's."""
     match = _IDENTIFIER.fullmatch(identifier)
     if match is None:
         return None

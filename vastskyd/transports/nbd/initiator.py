@@ -195,8 +195,6 @@ class LinuxNbd:
 
 
 class _To(msgspec.Struct, frozen=True):
-    """The destination and settings of a connection."""
-
     endpoint: Endpoint
     export_name: str
     encryption: Encryption

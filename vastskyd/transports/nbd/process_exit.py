@@ -15,7 +15,6 @@ class ExitWatcher:
         self._changed = asyncio.Event()
 
     def watch(self, head: NodeId, pid: int) -> None:
-        """Watches this process as the head's server from now on."""
         if self._watched.get(head, (0, -1))[0] == pid:
             return
         self.forget(head)

@@ -54,7 +54,6 @@ class Systemd:
 
 
 def unit_state(shown: str) -> UnitState:
-    """Interprets one unit's output of `systemctl show`."""
     values = dict(line.partition("=")[::2] for line in shown.splitlines())
     state, result = values.get("ActiveState"), values.get("Result")
     if state in ("active", "reloading"):

@@ -55,7 +55,6 @@ def _log(message: str) -> None:
 
 
 def established() -> set[Connection]:
-    """Returns the TCP connections of this network namespace."""
     return {each for _, each in sockets("/proc/self", (ESTABLISHED,))}
 
 

@@ -14,8 +14,6 @@ from vastskyd.model.errors import InvalidError
 
 
 class AccessOptions(msgspec.Struct, frozen=True):
-    """The values of the options that `access_options` adds."""
-
     password_file: str | None
     s3_access_key: str | None
     s3_secret_key_file: str | None

@@ -113,7 +113,6 @@ def _describe(client: "Client", name: str, request: requests.ChangeRequest) -> s
 
 
 def _confirm(found: Mapping[str, str]) -> None:
-    """Asks whether to delete these volumes and snapshots."""
     volumes = [text for name, text in found.items() if "@" not in name]
     snapshots = [text for name, text in found.items() if "@" in name]
     parts = []

@@ -159,7 +159,6 @@ def set_(
 def _reshape(
     client: "Client", name: str, copies: int | None, layout: str | None, legs: Legs
 ) -> requests.ChangeRequest:
-    """Returns the request for --copies, --layout and --legs."""
     if copies and not layout and legs == NO_LEGS:
         return requests.SetCopies(volume=name, copies=copies)
     chosen = Layout(layout) if layout else ask_volume(client, name).layout

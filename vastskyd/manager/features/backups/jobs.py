@@ -38,7 +38,6 @@ _ACTIVITIES = {
 
 
 def _run_progress(context: PlanningContext, task: BackupTask) -> tuple[int, str]:
-    """Returns the progress of a task that has a head."""
     status, work = run_status(context, task), task.work
     if status is not None and status.ended and awaits_hosts(context, task):
         return 0, "waiting for storage hosts to reconnect"

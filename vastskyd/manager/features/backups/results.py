@@ -123,7 +123,6 @@ def record_failure(
 
 
 def record_result(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
-    """Handles a run that has ended."""
     try:
         if task.work.operation in CHECKS and (lost := record_check(context, task, status)):
             raise DamagedError(lost, hint="create a backup, and verify again")

@@ -23,7 +23,6 @@ _DETACHED_MAX = 8
 
 
 def has_backup_work(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether the rules for backups may change the volume."""
     if volume.restoring or volume.backup_source is not None or has_backup_devices_in_use(volume):
         return True
     wall_s = context.wall_s

@@ -217,7 +217,6 @@ def start_task(
 
 
 def run_status(context: PlanningContext, task: BackupTask) -> RunStatus | None:
-    """Returns what the task's head reports of its current run."""
     report = None if task.head is None else context.node_status[task.head].report
     if report is None or task.run is None:
         return None

@@ -68,7 +68,6 @@ def store_with_id(records: ClusterState, store: VolumeId) -> Store | None:
 
 
 def store_of(records: ClusterState, volume: Volume) -> Store | None:
-    """Returns the store that uses the volume."""
     part = part_of(volume)
     store = None if part is None else store_with_id(records, part.store)
     return store if store and (store.id == volume.id or store.set_on(volume.id)) else None
@@ -80,7 +79,6 @@ def all_stores(records: ClusterState) -> list[Store]:
 
 
 def find_store(records: ClusterState, text: str) -> Store:
-    """Returns the store with this name or id, or raises NotFoundError."""
     for store in all_stores(records):
         if text in (store.id, store.name):
             return store
@@ -90,7 +88,6 @@ def find_store(records: ClusterState, text: str) -> Store:
 
 
 def put_settings(context: PlanningContext, store: Store, **changes: object) -> Store:
-    """Stores and returns the store with these members of its settings."""
     settings = msgspec.structs.replace(store.settings, **changes)
     if settings != store.settings:
         index = context.records.volumes[store.id]

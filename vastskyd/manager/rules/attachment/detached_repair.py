@@ -197,7 +197,6 @@ def _delays_change(volume: Volume, segment: Segment) -> bool:
 
 
 def repair_note(context: PlanningContext, volume: Volume) -> str:
-    """Describes the volume's repair, or returns an empty string."""
     on = volume.attachment
     if on is not None and on.mending and on.state is not AttachmentState.DETACHING:
         what = f"read by {readers_of(volume)}" if has_readers(volume) else "being repaired"

@@ -73,7 +73,6 @@ def moving_jobs(context: PlanningContext) -> list[Job]:
 
 
 def moves_of(context: PlanningContext, job: Job) -> list[tuple[Volume, Segment]]:
-    """Returns the segments that are moving on behalf of the job."""
     if job.kind is JobKind.RELOCATE:
         volume = context.records.volumes.get(VolumeId(job.subject))
         return list(moving_segments([] if volume is None else [volume]))

@@ -120,7 +120,6 @@ def is_changed(context: PlanningContext, volume: Volume) -> bool:
 
 
 def change_note(context: PlanningContext, volume: Volume) -> str:
-    """Describes the change in progress, or returns an empty string."""
     if is_changed(context, volume):
         return ""
     jobs = context.running_jobs(JobKind.CHANGE, subject=volume.id)

@@ -123,7 +123,6 @@ def _rank(context: PlanningContext, in_sync: list[Leg], leaving: Leg) -> tuple[i
 
 
 def legs_on(context: PlanningContext, disk: Disk) -> list[tuple[Volume, Segment, Leg]]:
-    """Returns the legs on the disk, with their volumes and segments."""
     return list(context.records.legs_on(disk.id))
 
 
@@ -173,7 +172,6 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
 
 
 def volumes_without_space(context: PlanningContext, disk: Disk) -> list[Volume]:
-    """Returns the volumes with legs on the disk that fit on no other disk."""
     spaces = context.free_spaces()
     return [
         volume
@@ -267,7 +265,6 @@ def _can_start_move(context: PlanningContext, volume_id: VolumeId, index: int) -
 
 
 def shares_hardware(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
-    """Returns whether legs of the segment share a host or a drive."""
     if not LAYOUTS[volume.layout_of(segment)].redundant:
         return False
     there = context.locations(leg.extent for leg in segment.legs)

@@ -199,7 +199,6 @@ def _start_rebuild(
 
 
 def rebuild_bytes(segment: Segment) -> int:
-    """Returns how much a full rebuild writes to one leg."""
     return leg_data_length(segment.length_bytes, segment.parity.data_legs if segment.parity else 1)
 
 

@@ -187,7 +187,6 @@ def _obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
 
 
 def _segment_status(context: PlanningContext, volume: Volume, scrub: Scrub) -> SegmentStatus | None:
-    """Returns the head's report of the segment that is being scrubbed, or None."""
     if volume.attachment is None:
         return None
     status = context.node_status[volume.attachment.head].volumes.get(volume.id)
@@ -197,7 +196,6 @@ def _segment_status(context: PlanningContext, volume: Volume, scrub: Scrub) -> S
 
 
 def _scrub_status(context: PlanningContext, volume: Volume) -> ScrubStatus | None:
-    """Returns the head's report for the current scrub request, or None."""
     reported = None if volume.scrub is None else _segment_status(context, volume, volume.scrub)
     status = None if reported is None else reported.scrub
     return status if status is not None and status.order == volume.scrub_order else None

@@ -44,7 +44,6 @@ def new_pool(context: PlanningContext, size_bytes: int, standby: tuple[NodeId, .
 
 
 def with_step(pool: Pool, kind: StepKind, device: int) -> Pool:
-    """Returns the pool with one more step."""
     step = PoolStep(number=pool.last + 1, kind=kind, device=device)
     return msgspec.structs.replace(pool, last=step.number, steps=(*pool.steps, step))
 

@@ -28,7 +28,6 @@ class FreeSpaces:
         self._known: dict[DiskId, _Known] = {}
 
     def forget_others(self, disks: Mapping[DiskId, Disk]) -> None:
-        """Forgets disks that are no longer enrolled."""
         if len(self._known) > len(disks):
             self._known = {disk: known for disk, known in self._known.items() if disk in disks}
 

@@ -207,7 +207,6 @@ def place_widest(
 
 
 def check_thin_size(size_bytes: int, policy: PlacementPolicy) -> None:
-    """Raises NoSpaceError if a thin volume cannot have this size."""
     most_bytes = _THIN_FACTOR * policy.size_max_bytes
     if size_bytes > most_bytes:
         raise NoSpaceError(
@@ -269,7 +268,6 @@ def _place(
 
 
 def extent_bytes(context: PlanningContext, segments: tuple[Segment, ...]) -> int:
-    """Returns how much disk space the segments take."""
     extents = (context.records.extents.get(leg.extent) for each in segments for leg in each.legs)
     return sum(extent.length_bytes for extent in extents if extent is not None)
 

@@ -49,7 +49,6 @@ class Location(msgspec.Struct, frozen=True):
     disk_class: str = ""
 
     def is_in(self, disk_class: str) -> bool:
-        """Returns whether a volume of this class may use the disk."""
         return disk_class in ("", self.disk_class)
 
     @property
@@ -231,7 +230,6 @@ def find_places(
 def place_in_groups(
     size_bytes: int, groups: Iterable["DiskGroup"]
 ) -> tuple[PlacedSegment, ...] | None:
-    """Returns the volume's segments in the first group that has enough space, or None."""
     return next((placed for group in groups if (placed := group.place(size_bytes))), None)
 
 
@@ -492,7 +490,6 @@ class _Placer:
         return found
 
     def add_segment(self, locations: list[Location]) -> None:
-        """Counts a segment that was placed on these disks."""
         for one, other in permutations([location.disk for location in locations], 2):
             if one in self._partners:
                 self._partners[one][other] += 1

@@ -67,7 +67,6 @@ class Extension(msgspec.Struct, frozen=True):
     placed: Placed
 
     def is_complete(self, volume: Volume) -> bool:
-        """Returns whether the segments have the volume's geometry."""
         return (self.copies, self.layout) == (volume.copies, volume.layout)
 
 

@@ -34,7 +34,6 @@ def sector_bytes(context: PlanningContext, volume: Volume) -> int:
 
 
 def differing_disks(context: PlanningContext, volume: Volume) -> list[Disk]:
-    """Returns the disks whose sector size differs from that of the volume's device."""
     size_bytes = sector_bytes(context, volume)
     return [
         disk

@@ -300,8 +300,6 @@ LINK_TIMEOUT_S = 10.0
 
 
 class FakeDm:
-    """Simulates the port for device-mapper."""
-
     def __init__(self, kernel: KernelState, door: Door) -> None:
         self._kernel = kernel
         self._door = door

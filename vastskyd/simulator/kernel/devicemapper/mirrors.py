@@ -24,8 +24,6 @@ class Mark:
 
 
 class FakeMirrorDm(FakeDm):
-    """Adds mirrors to the simulated port."""
-
     async def ensure_mirror(self, name: MirrorName, table: MirrorTable) -> None:
         async with self._door.step("dm.ensure_mirror"):
             await self._ensure_mirror(name, table)

@@ -184,7 +184,6 @@ class FakePool:
             await self.changed.wait()
 
     def _free(self) -> list[int]:
-        """Returns the first free block, if there is one."""
         unused = self.metadata.used().unused(self.metadata.size)
         free = (each for each in unused if each not in self._kept and each not in self._promised)
         return [*islice(free, 1)]

@@ -151,7 +151,6 @@ class PoolMetadata(msgspec.Struct):
 
 
 def usable_bytes(device: Block) -> int:
-    """Returns how much of a metadata device the kernel uses."""
     return min(device.size_bytes, SIZE_MAX_BYTES)
 
 
