@@ -13,7 +13,6 @@ from vastskyd.kernel.md.arrays import LinuxMd
 from vastskyd.model.ids import NodeId
 from vastskyd.node.kernel_events import KernelEvents
 from vastskyd.node.transports import HostInitiator
-from vastskyd.ports.transport import Initiator
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.nbd.use_servers import QemuUseServers
 from vastskyd.transports.served.systemd import Systemd
@@ -37,47 +36,15 @@ class HostKernel:
         runtime_dir: Path = _RUNTIME,
         keys: KeyFiles | None = None,
     ) -> None:
-        self._dm = LinuxDeviceMapper(calls)
-        self._pools = LinuxThinPools(self._dm)
-        self._crypt = LinuxCrypt(self._dm, keys)
-        self._md = LinuxMd(calls)
-        self._initiator = HostInitiator(calls, tls_dir, node)
-        self._volume_target = ServedVolumes(IscsiVolumes(calls), Systemd())
-        self._use_servers = QemuUseServers(runtime_dir, _CREDENTIALS, subprocesses.run)
-        self._statistics = LinuxBlockStatistics(calls)
-        self._events = KernelEvents(self._initiator)
-
-    @property
-    def dm(self) -> LinuxDeviceMapper:
-        return self._dm
-
-    @property
-    def pools(self) -> LinuxThinPools:
-        return self._pools
-
-    @property
-    def crypt(self) -> LinuxCrypt:
-        return self._crypt
-
-    @property
-    def md(self) -> LinuxMd:
-        return self._md
-
-    @property
-    def initiator(self) -> Initiator:
-        return self._initiator
-
-    @property
-    def volume_target(self) -> ServedVolumes:
-        return self._volume_target
-
-    @property
-    def use_servers(self) -> QemuUseServers:
-        return self._use_servers
-
-    @property
-    def statistics(self) -> LinuxBlockStatistics:
-        return self._statistics
+        self.dm = LinuxDeviceMapper(calls)
+        self.pools = LinuxThinPools(self.dm)
+        self.crypt = LinuxCrypt(self.dm, keys)
+        self.md = LinuxMd(calls)
+        self.initiator = HostInitiator(calls, tls_dir, node)
+        self.volume_target = ServedVolumes(IscsiVolumes(calls), Systemd())
+        self.use_servers = QemuUseServers(runtime_dir, _CREDENTIALS, subprocesses.run)
+        self.statistics = LinuxBlockStatistics(calls)
+        self._events = KernelEvents(self.initiator)
 
     def boot_id(self) -> str:
         return _BOOT_ID.read_text(encoding="ascii").strip()
@@ -90,4 +57,4 @@ class HostKernel:
 
     def close(self) -> None:
         self._events.close()
-        self._initiator.close()
+        self.initiator.close()

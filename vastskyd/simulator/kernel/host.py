@@ -253,26 +253,14 @@ class FakeKernel:
         self.disks = FakeDisks(host.kernel, door)
         self.smart = FakeSmart(host.kernel, door)
         self.exports = FakeExports(host, door)
-        self._dm = FakeCopyDm(host.kernel, door)
+        self.dm = FakeCopyDm(host.kernel, door)
         self.pools = FakeThinPools(host.kernel, door)
         self.crypt = FakeCrypt(host.kernel, door, host.key_ids)
-        self._md = FakeParityMd(host.kernel, door)
-        self._initiator = FakeNbd(host, door)
+        self.md = FakeParityMd(host.kernel, door)
+        self.initiator = FakeNbd(host, door)
         self.use_servers = FakeUseServers(host, door)
         self.statistics = FakeBlockStatistics(host.kernel, door)
         self.volume_target = FakeVolumeTarget(host.kernel, host.network, door)
-
-    @property
-    def dm(self) -> FakeCopyDm:
-        return self._dm
-
-    @property
-    def md(self) -> FakeParityMd:
-        return self._md
-
-    @property
-    def initiator(self) -> FakeNbd:
-        return self._initiator
 
     def boot_id(self) -> str:
         self._door.check()
