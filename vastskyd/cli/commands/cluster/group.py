@@ -162,21 +162,7 @@ def set_(
 
     With --json: ClusterStatus; Job with --manager.
     """
-    changes: dict[str, requests.ChangeRequest] = {}
-    if copies_apart:
-        apart = FailureDomain(copies_apart)
-        changes[f"--copies-apart {apart}"] = requests.SetCopiesApart(copies_apart=apart)
-    if transport:
-        by = Transport(transport)
-        changes[f"--transport {by}"] = requests.SetClusterTransport(transport=by)
-    if default_cache:
-        mode = CacheMode(default_cache)
-        changes[f"--default-cache {mode}"] = requests.SetClusterCache(cache=mode)
-    if default_copies:
-        changes["--default-copies"] = requests.SetClusterCopies(copies=default_copies)
-    if trusted is not None:
-        flag = "--trust-storage-hosts" if trusted else "--no-trust-storage-hosts"
-        changes[flag] = requests.SetStorageTrust(trusted=trusted)
+    changes = _settings(copies_apart, transport, default_cache, default_copies, trusted)
     if bool(changes) == bool(managers):
         raise click.UsageError(
             "specify --failure-domain, --transport, --default-cache, --default-copies or"
@@ -198,6 +184,31 @@ def set_(
             _warn_without_space(client)
         if trusted is False and not (options.dry_run or as_json):
             say("next: `vastskyctl cluster backup FILE`; older ones lack the sealing key", err=True)
+
+
+def _settings(
+    copies_apart: str | None,
+    transport: str | None,
+    default_cache: str | None,
+    default_copies: int | None,
+    trusted: bool | None,
+) -> dict[str, requests.ChangeRequest]:
+    changes: dict[str, requests.ChangeRequest] = {}
+    if copies_apart:
+        apart = FailureDomain(copies_apart)
+        changes[f"--copies-apart {apart}"] = requests.SetCopiesApart(copies_apart=apart)
+    if transport:
+        by = Transport(transport)
+        changes[f"--transport {by}"] = requests.SetClusterTransport(transport=by)
+    if default_cache:
+        mode = CacheMode(default_cache)
+        changes[f"--default-cache {mode}"] = requests.SetClusterCache(cache=mode)
+    if default_copies:
+        changes["--default-copies"] = requests.SetClusterCopies(copies=default_copies)
+    if trusted is not None:
+        flag = "--trust-storage-hosts" if trusted else "--no-trust-storage-hosts"
+        changes[flag] = requests.SetStorageTrust(trusted=trusted)
+    return changes
 
 
 def _warn_without_space(client: "Client") -> None:

@@ -1,7 +1,7 @@
 """Defines `vastskyctl volume clone` and `volume compact`."""
 
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -45,7 +45,7 @@ OBSTACLE_S = 60.0  # long enough for a failover of the source
 @click.argument("new", callback=not_empty)
 @option("--copies", field=requests.CloneVolume.copies, type=click.IntRange(1, COPIES_MAX),
         metavar="N", default_text="same as the source")  # fmt: skip
-@option("--size", field=requests.CloneVolume.size_bytes, metavar="SIZE",
+@option("--size", "size_bytes", field=requests.CloneVolume.size_bytes, metavar="SIZE",
         callback=optional_size_bytes, default_text="same as the source")  # fmt: skip
 @option("--for-guest", field=requests.CloneVolume.for_guest, is_flag=True)
 @option("--label", "labels", field=requests.CloneVolume.labels, multiple=True, metavar="LABEL")
@@ -63,17 +63,12 @@ def clone(
     name: str,
     new: str,
     copies: int | None,
-    size: int,
-    for_guest: bool,
-    labels: tuple[str, ...],
-    shared: bool | None,
-    disk_class: str | None,
-    near: str,
     attach: str | None,
     wait: bool,
     no_wait: bool,
     options: RequestOptions,
     as_json: bool,
+    **settings: Any,
 ) -> None:
     """Clone a volume or snapshot.
 
@@ -99,16 +94,7 @@ def clone(
         raise click.UsageError("--no-wait cannot be combined with --wait or --attach")
     volume, snapshot = split_name(name)
     request = requests.CloneVolume(
-        volume=volume,
-        name=new,
-        snapshot=snapshot,
-        copies=copies or 0,
-        size_bytes=size,
-        for_guest=for_guest,
-        labels=labels,
-        shared=shared,
-        disk_class=disk_class,
-        near=near,
+        volume=volume, name=new, snapshot=snapshot, copies=copies or 0, **settings
     )
     with connect() as client:
         head = this_head(client) if attach == HERE else attach
@@ -122,12 +108,7 @@ def clone(
         try:
             pending = _PendingSnapshot(client, jobs[0].subject)
             jobs[0] = wait_visibly(client, jobs[0], as_json=as_json, until=pending.is_over)
-            if jobs[0].state is JobState.FAILED:
-                raise job_error(jobs[0])
-            if pending.obstacle and jobs[0].state is JobState.RUNNING:
-                say(_pending_message(jobs[0], name, pending.obstacle), err=True)
-            elif not as_json:
-                say(_created_message(jobs[0], name, wait=wait))
+            _report_snapshot(jobs[0], name, pending.obstacle, wait=wait, as_json=as_json)
             if head:
                 then = requests.AttachVolume(volume=new, head=NodeId(head))
                 jobs.append(client.ask(options.apply(then, "attach"), requests.JobStarted).job)
@@ -200,15 +181,17 @@ class _PendingSnapshot:
         return not view.clone_pending or time.monotonic() - self._unobstructed_s > OBSTACLE_S
 
 
-def _pending_message(job: Job, source: str, obstacle: str) -> str:
-    return (
-        f"warning: clone {job.about} is not usable yet, and may include later writes to {source}:"
-        f" {obstacle}. Job {job.id} continues."
-    )
-
-
-def _created_message(job: Job, source: str, *, wait: bool) -> str:
-    message = f"volume {job.about} is a clone of {source} and is ready for use"
-    if wait or job.state is not JobState.RUNNING:
-        return message
-    return f"{message}; job {job.id} is copying its data"
+def _report_snapshot(job: Job, source: str, obstacle: str, *, wait: bool, as_json: bool) -> None:
+    """Reports whether the clone is usable, or raises the job's error."""
+    if job.state is JobState.FAILED:
+        raise job_error(job)
+    is_running = job.state is JobState.RUNNING
+    if obstacle and is_running:
+        say(
+            f"warning: clone {job.about} is not usable yet, and may include later writes to"
+            f" {source}: {obstacle}. Job {job.id} continues.",
+            err=True,
+        )
+    elif not as_json:
+        copying = f"; job {job.id} is copying its data" if is_running and not wait else ""
+        say(f"volume {job.about} is a clone of {source} and is ready for use{copying}")

@@ -1,6 +1,6 @@
 """Defines `vastskyctl volume set`."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -65,18 +65,12 @@ def set_(
     legs: Legs,
     disk_class: str | None,
     no_class: bool,
-    local_copy: bool | None,
-    transport: str | None,
-    cache: str | None,
-    labels: tuple[str, ...],
-    removed: tuple[str, ...],
-    for_guest: bool | None,
-    shared: bool | None,
     every_s: float | None,
     keep: int | None,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
+    **settings: Any,
 ) -> None:
     """Change a volume's redundancy, placement, standby heads, labels or other settings.
 
@@ -115,6 +109,45 @@ def set_(
     The schedule never deletes snapshots that were created manually. Turning it off keeps the
     existing snapshots.
     """
+    changes = _settings(name, standby, no_standby, **settings)
+    reshaped = copies or layout or legs != NO_LEGS
+    if disk_class or no_class:
+        if reshaped or (disk_class and no_class):
+            raise click.UsageError(
+                "specify only one of --class, --no-class and a change of copies, layout or legs"
+            )
+        changes["class"] = requests.SetVolumeClass(volume=name, disk_class=disk_class or "")
+    scheduled = every_s is not None or keep is not None
+    if (standby and no_standby) or not (changes or reshaped or scheduled):
+        raise click.UsageError(
+            "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
+            " --label, --remove-label, --for-guest, --no-for-guest, --class CLASS, --local-copy,"
+            " --shared, --snapshot-every TIME, and either --standby HEAD or --no-standby"
+        )
+    transport, shared = settings["transport"], settings["shared"]
+    with connect() as client:
+        for head in standby if layout or transport or shared else ():
+            check_head(client, head, settings=(layout, transport, shared and "shared"))
+        if reshaped:
+            changes["copies"] = _reshape(client, name, copies, layout, legs)
+        if scheduled:
+            changes["snapshots"] = _schedule(client, name, every_s, keep)
+        _send(client, name, options.apply_each(changes), no_wait=no_wait, as_json=as_json)
+
+
+def _settings(
+    name: str,
+    standby: tuple[str, ...],
+    no_standby: bool,
+    local_copy: bool | None,
+    transport: str | None,
+    cache: str | None,
+    labels: tuple[str, ...],
+    removed: tuple[str, ...],
+    for_guest: bool | None,
+    shared: bool | None,
+) -> dict[str, requests.ChangeRequest]:
+    """Returns the requests that start no job and need no current values."""
     changes: dict[str, requests.ChangeRequest] = {}
     if for_guest is not None:
         changes["for-guest"] = requests.SetForGuest(volume=name, for_guest=for_guest)
@@ -130,30 +163,9 @@ def set_(
         changes["transport"] = requests.SetVolumeTransport(volume=name, transport=by)
     if cache:
         changes["cache"] = requests.SetVolumeCache(volume=name, cache=CacheMode(cache))
-    reshaped = copies or layout or legs != NO_LEGS
     if local_copy is not None:
         changes["local-copy"] = requests.SetLocalCopy(volume=name, local_copy=local_copy)
-    if disk_class or no_class:
-        if reshaped or (disk_class and no_class):
-            raise click.UsageError(
-                "specify only one of --class, --no-class and a change of copies, layout or legs"
-            )
-        changes["class"] = requests.SetVolumeClass(volume=name, disk_class=disk_class or "")
-    scheduled = every_s is not None or keep is not None
-    if (standby and no_standby) or not (changes or reshaped or scheduled):
-        raise click.UsageError(
-            "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
-            " --label, --remove-label, --for-guest, --no-for-guest, --class CLASS, --local-copy,"
-            " --shared, --snapshot-every TIME, and either --standby HEAD or --no-standby"
-        )
-    with connect() as client:
-        for head in standby if layout or transport or shared else ():
-            check_head(client, head, settings=(layout, transport, shared and "shared"))
-        if reshaped:
-            changes["copies"] = _reshape(client, name, copies, layout, legs)
-        if scheduled:
-            changes["snapshots"] = _schedule(client, name, every_s, keep)
-        _send(client, name, options.apply_each(changes), no_wait=no_wait, as_json=as_json)
+    return changes
 
 
 def _reshape(
