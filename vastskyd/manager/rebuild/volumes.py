@@ -136,22 +136,7 @@ class _Rebuilding:
         may_run = attachment is not None and attachment.state is AttachmentState.ATTACHED
         is_blank = not may_run and was_never_assembled(self._inventories, volume)
         epoch, attachment = (0, None) if is_blank else (issued, attachment)
-        layout = volume_layout(newest)
-        data = [f.record.segment for f in found if not is_journal(f.record.segment)]
-        count = max(newest.segments, max(data, default=0) + 1)
-        segments = tuple(self._segment(volume, index, epoch, stack) for index in range(count))
-        segments = with_parity(segments, layout, newest.copies, journal_indexes(found))
-        journals = {
-            index: self._segment(volume, index, epoch, stack)
-            for index in sorted(each.parity.journal for each in segments if each.parity)
-        }
-        segments = self._without_unready(segments, journals, found)
-        # Volumes only grow, and disks that were offline still record an older size.
-        dropped = range(len(segments), count)
-        size_bytes = max(
-            f.record.volume_size_bytes for f in found if f.record.segment not in dropped
-        )
-        segments = _with_lengths(segments, size_bytes)
+        size_bytes, segments, journals = self._geometry(volume, found, newest, epoch, stack)
         parts = (
             *segments,
             *(as_journal(journals[s.parity.journal], s, s.parity) for s in segments if s.parity),
@@ -169,7 +154,7 @@ class _Rebuilding:
             name=name,
             size_bytes=size_bytes,
             copies=newest.copies,
-            layout=layout,
+            layout=volume_layout(newest),
             state=self._volume_state(parts),
             segments=segments,
             epoch=epoch_after_rebuild(issued) if unseen and attachment is None else issued,
@@ -184,6 +169,32 @@ class _Rebuilding:
             last_journal=max((*journal_indexes(found), *journals), default=0),
         )
         self._put_with_settings(_with_own_layouts(rebuilt), found, stack)
+
+    def _geometry(
+        self,
+        volume: VolumeId,
+        found: tuple[LocatedExtent, ...],
+        newest: ExtentRecord,
+        epoch: int,
+        stack: StackInventory | None,
+    ) -> tuple[int, tuple[Segment, ...], dict[int, Segment]]:
+        """Returns the volume's size, its data segments, and the journals by index."""
+        layout = volume_layout(newest)
+        data = [f.record.segment for f in found if not is_journal(f.record.segment)]
+        count = max(newest.segments, max(data, default=0) + 1)
+        segments = tuple(self._segment(volume, index, epoch, stack) for index in range(count))
+        segments = with_parity(segments, layout, newest.copies, journal_indexes(found))
+        journals = {
+            index: self._segment(volume, index, epoch, stack)
+            for index in sorted(each.parity.journal for each in segments if each.parity)
+        }
+        segments = self._without_unready(segments, journals, found)
+        # Volumes only grow, and disks that were offline still record an older size.
+        dropped = range(len(segments), count)
+        size_bytes = max(
+            f.record.volume_size_bytes for f in found if f.record.segment not in dropped
+        )
+        return size_bytes, _with_lengths(segments, size_bytes), journals
 
     def _put_with_settings(
         self, volume: Volume, found: tuple[LocatedExtent, ...], stack: StackInventory | None
