@@ -9,7 +9,6 @@ from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import Member
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock, MultipathTable
 from vastskyd.simulator.kernel.parity import ParityArray
-from vastskyd.simulator.kernel.stripes import is_garbage
 
 LOOK_EVERY_S = 1.0
 IDLE_LOOK_EVERY_S = 10.0
@@ -120,3 +119,8 @@ async def watch_parity(cluster: SimCluster) -> None:
             invariant.look(arrays)
         is_idle = all(array.clean for array in arrays)
         await asyncio.sleep(IDLE_LOOK_EVERY_S if is_idle else LOOK_EVERY_S)
+
+
+def is_garbage(value: int) -> bool:
+    """Returns whether a data chunk was restored from a row that did not match its parity."""
+    return value >= 2**63

@@ -9,6 +9,7 @@ import random
 from functools import partial
 
 from tests.sim.cluster import APART, TOGETHER, SimCluster, kept_apart, with_managers
+from tests.sim.fixtures.fault_plans import RandomFaults
 from tests.sim.invariants import Invariants
 from tests.sim.shapes import varied, varied_for_parity, varied_tuning
 from tests.sim.survey import Watch
@@ -28,7 +29,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB, format_size
 from vastskyd.simulator import loop
-from vastskyd.simulator.faults import Fault, FaultKind, RandomFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 
 STORM_S = 60.0
 CALM_S = 300.0

@@ -9,6 +9,7 @@ import pytest
 
 from tests.sim.certified import FIRST_CA, CertifiedCluster, FakeCa
 from tests.sim.cluster import THREE_MANAGERS, TOGETHER
+from tests.sim.fixtures.fault_plans import RandomFaults
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CaStep
@@ -16,7 +17,7 @@ from vastskyd.model.errors import NotLeadingError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import CA_LIFE_S, NODE_LIFE_S, ClusterCas
 from vastskyd.simulator import loop
-from vastskyd.simulator.faults import FaultKind, RandomFaults
+from vastskyd.simulator.faults import FaultKind
 
 LIMIT_S = 20_000.0
 CALM_S = 900.0

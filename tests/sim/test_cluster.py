@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster, data_grain
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.fault_scenarios import (  # noqa: F401 - pytest collects them here
     test_a_crash_anywhere,
     test_a_disk_pulled_under_writes_is_missing_and_not_failed,
@@ -31,7 +32,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 
 
 @pytest.mark.parametrize("seed", long_except(range(4), 0))

@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import TUNING, SimCluster
+from tests.sim.fixtures.fault_plans import RandomFaults
 from tests.sim.shapes import INSTANT, LARGE_TUNING, converged, simulate
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job
@@ -14,7 +15,7 @@ from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ondisk.disk_metadata_slots import Current, choose
 from vastskyd.model.units import GIB, MIB, TIB
 from vastskyd.node.cluster_node import Tuning
-from vastskyd.simulator.faults import Fault, FaultKind, RandomFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.disks import FakeMedia
 
 IMMEDIATE_S = 5.0

@@ -17,6 +17,7 @@ from tests.sim.cluster import (
     SimCluster,
 )
 from tests.sim.fixtures.disks import SPREAD, is_ok, media_of, says
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.volumes import SMALL, Recorder, legs_on, simulate
 from tests.sim.put_away import (
@@ -42,7 +43,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import FailureDomain
 from vastskyd.model.ids import NodeId
-from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
 from vastskyd.simulator.kernel.disks import FAILING, FakeMedia
 
 # --- it heals ---------------------------------------------------------------------------------

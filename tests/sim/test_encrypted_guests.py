@@ -8,6 +8,7 @@ import pytest
 from tests.sim import full_pass
 from tests.sim.cluster import SimCluster
 from tests.sim.encryption import plaintext
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.volumes import simulate
 from tests.sim.sharing import GRAINS, HEADS, TWO_HOSTS, Rig, attach, device_of, move
 from vastskyd.model.api import requests
@@ -15,7 +16,7 @@ from vastskyd.model.device_names import GUEST_SUFFIX
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.units import KIB, MIB
 from vastskyd.simulator.cluster import Shape
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.devicemapper.dm import CipherTable
 
 

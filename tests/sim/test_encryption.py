@@ -9,6 +9,7 @@ from tests.sim import backups, full_pass, shapes
 from tests.sim.cluster import KEY, SimCluster, data_grain
 from tests.sim.encryption import plaintext
 from tests.sim.fixtures.encrypted import GRAINS, KEY_ID, OTHER_KEY, Body, new_volume
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.shares import new_share, served, share_view
@@ -20,7 +21,7 @@ from vastskyd.model.errors import ConflictError, DamagedError, DeniedError, Inva
 from vastskyd.model.ids import NodeId
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.units import MIB, TIB
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.devicemapper.crypt import FakeCrypt, header, is_header
 from vastskyd.simulator.kernel.disks import FakeMedia

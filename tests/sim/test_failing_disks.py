@@ -23,6 +23,7 @@ from tests.sim.fixtures.disks import (
     spread_with_policy,
     state_of,
 )
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.volumes import SMALL, Recorder, at_the_end, attached, legs_on, simulate
 from tests.sim.survey import Watch
 from tests.tiers import Select, long_except, sweep
@@ -32,7 +33,7 @@ from vastskyd.model.cluster.smart import SmartHealth, SmartLimits
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
 from vastskyd.simulator.kernel.disks import FAILING, WELL, FakeMedia
 
 FOUND_S = 45.0

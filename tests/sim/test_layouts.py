@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.legs import made_of, released
 from tests.sim.fixtures.volumes import SMALL, Recorder, at_the_end, attached, simulate
 from tests.tiers import Select, long_except, sweep
@@ -13,7 +14,7 @@ from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind, FaultPlan, NoFaults, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind, FaultPlan, NoFaults
 
 RAID1, MIRROR, LINEAR = Layout.RAID1, Layout.MIRROR, Layout.LINEAR
 SOME = 6

@@ -8,6 +8,7 @@ import pytest
 from tests.sim.accidents import Plots
 from tests.sim.cluster import LEG_TIMEOUT_S, RACKED, RACKS, REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.disks import spread
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.volumes import (
     SMALL,
     Recorder,
@@ -27,7 +28,7 @@ from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
 from vastskyd.simulator.kernel.disks import FakeMedia
 
 # --- heads --------------------------------------------------------------------------------------

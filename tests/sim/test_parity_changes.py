@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim import full_pass
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.layout_changes import (
     HEAD,
     RAID1,
@@ -28,7 +29,7 @@ from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Layout, LegState, Role
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB, TIB
-from vastskyd.simulator.faults import Fault, FaultKind, FaultPlan, NoFaults, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind, FaultPlan, NoFaults
 
 Geometry = tuple[Layout, int]
 CHANGES = [

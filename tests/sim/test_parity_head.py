@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import LEG_TIMEOUT_S, SimCluster
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.parity_arrays import (
     _HOSTS,
     Writers,
@@ -27,7 +28,7 @@ from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.state.reported_state import VolumeCondition
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 
 PARITY_TIMEOUT_S = 6 * LEG_TIMEOUT_S
 

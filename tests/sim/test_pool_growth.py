@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import APART, POLICY, REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.pools import (
     TWO_STORES,
     attach_idle,
@@ -25,7 +26,7 @@ from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import NoSpaceError, UnreachableError
 from vastskyd.model.units import GIB, MIB, TIB
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 
 
 async def maintain(cluster: SimCluster, node: str = "s1") -> None:

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, Shape, SimCluster
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import heard, lose, recover, says_so, writes_go_on
 from tests.sim.fixtures.volumes import at_the_end, attached, health, simulate, writing
 from tests.tiers import long_except
@@ -13,7 +14,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import AttachmentState, Encryption, LegState, Transport
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import NodeId
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 
 
 def legs(state: ClusterState) -> dict[str, dict[str, str]]:

@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.served import (
     ADDRESS,
     OTHER_UNIT,
@@ -31,7 +32,7 @@ from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import DmDevice
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import Bio, IoError, Op
 from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from tests.sim.cluster import ALONE, POLICY, REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.caches import GRAINS, Program, with_caches
 from tests.sim.fixtures.disks import Redundancy, is_of_one_size, media_of, says
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.volumes import SMALL, Recorder, simulate
 from tests.sim.survey import Watch
@@ -19,7 +20,7 @@ from vastskyd.model.cluster.records import FailureDomain, LegState, Role
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind, NoFaults, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
 from vastskyd.simulator.kernel.disks import FAILING, DiskBlock, FakeMedia
 
 ME = "n1"

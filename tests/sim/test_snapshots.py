@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import APART, SimCluster
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.hosts import SlowStep
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.snapshots import GRAINS, HEAD, OTHER, busy, make, stop_writing, take
@@ -25,7 +26,7 @@ from vastskyd.model.errors import (
     NotFoundError,
 )
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 
 
 def acknowledged(cluster: SimCluster) -> dict[int, int]:

@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.pools import TWO_STORES, attach_thin, problems, spacious
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
@@ -17,7 +18,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.api.changed_ranges import RangeCollector
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.devicemapper import pools
 
 SIZE = 900 * MIB

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.tiers import long_except
 from vastskyd.model.cluster.pools import PoolStep, StepKind
 from vastskyd.model.cluster.records import Role
@@ -20,7 +21,7 @@ from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import PoolTable, ThinPools
 from vastskyd.simulator import loop
-from vastskyd.simulator.faults import DaemonCrash, Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import DaemonCrash, Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import PowerLostError
 from vastskyd.simulator.world import World
 

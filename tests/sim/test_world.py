@@ -10,6 +10,7 @@ import pytest
 
 from tests.sim.by_hand import Stack
 from tests.sim.fixtures.caches import drop
+from tests.sim.fixtures.fault_plans import RandomFaults, ScriptedFaults
 from vastskyd.model.api.requests import Done, ShowJob
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import (
@@ -21,13 +22,7 @@ from vastskyd.model.ids import JobId, NodeId
 from vastskyd.model.protocol.peer_requests import Ping
 from vastskyd.model.record import Record
 from vastskyd.simulator import loop
-from vastskyd.simulator.faults import (
-    DaemonCrash,
-    Fault,
-    FaultKind,
-    RandomFaults,
-    ScriptedFaults,
-)
+from vastskyd.simulator.faults import DaemonCrash, Fault, FaultKind
 from vastskyd.simulator.world import DaemonPorts, World
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, Shape, SimCluster, data_grain
 from tests.sim.fixtures.caches import check_writers_are_killed_first, lose_all_cached_writes
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.pools import has_old_contents, used
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
@@ -27,7 +28,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB
-from vastskyd.simulator.faults import Fault, FaultKind, ScriptedFaults
+from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.storage.service import StorageRole

@@ -7,9 +7,8 @@ At each point the plan may crash the daemon, cut the host's power, delay the cal
 import asyncio
 import contextvars
 import errno
-import random
 from collections.abc import Coroutine
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Protocol
 
@@ -45,42 +44,6 @@ class FaultPlan(Protocol):
 
 class NoFaults:
     def at(self, host: str, point: str, now_s: float) -> Fault | None:
-        return None
-
-
-@dataclass
-class ScriptedFaults:
-    """Faults selected by host, fault point and occurrence number, counted from 1."""
-
-    script: dict[tuple[str, str, int], Fault]
-    passed: dict[tuple[str, str], int] = field(default_factory=dict)
-
-    def at(self, host: str, point: str, now_s: float) -> Fault | None:
-        count = self.passed[host, point] = self.passed.get((host, point), 0) + 1
-        return self.script.get((host, point, count))
-
-
-@dataclass
-class RandomFaults:
-    """Faults with a probability for each kind, at most `budget` of them, and none after `until_s`.
-    The rest of the run shows that everything recovers."""
-
-    rng: random.Random
-    probabilities: dict[FaultKind, float]
-    until_s: float = float("inf")
-    budget: int = 1_000_000
-    delay_max_s: float = 3.0
-    spared_hosts: tuple[str, ...] = ()
-
-    def at(self, host: str, point: str, now_s: float) -> Fault | None:
-        drawn = self.rng.random()  # always drawn, so that filters do not shift the sequence
-        if self.budget <= 0 or now_s >= self.until_s or host in self.spared_hosts:
-            return None
-        for kind, probability in self.probabilities.items():
-            if drawn < probability:
-                self.budget -= 1
-                return Fault(kind, self.rng.uniform(0.0, self.delay_max_s))
-            drawn -= probability
         return None
 
 

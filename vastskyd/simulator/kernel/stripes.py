@@ -79,11 +79,6 @@ class Stripes:
         return {**data, **self.parity(data), **known}
 
 
-def is_garbage(value: int) -> bool:
-    """Returns whether a data chunk was restored from a row that did not match its parity."""
-    return value >= 2**63
-
-
 def _weight(power: int, column: int) -> int:
     return pow(_BASE, power * (column + 1), _PRIME)
 
