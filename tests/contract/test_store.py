@@ -49,57 +49,61 @@ def reopen(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Reopen]:
         store.close()
 
 
+def contents(store: Store) -> dict[str, dict[str, bytes]]:
+    found: dict[str, dict[str, bytes]] = {}
+    for kind, key, content in store.rows():
+        found.setdefault(kind, {})[key] = content
+    return found
+
+
 def test_a_new_store_is_empty(reopen: Reopen) -> None:
-    assert reopen().load() == {}
+    assert contents(reopen()) == {}
 
 
 def test_commits_survive_reopening(reopen: Reopen) -> None:
     store = reopen()
     store.commit((("volume", "v1", b"one"), ("disk", "v1", b"\0\xff")), ())
-    assert store.load() == reopen().load() == {"volume": {"v1": b"one"}, "disk": {"v1": b"\0\xff"}}
+    assert (
+        contents(store)
+        == contents(reopen())
+        == {"volume": {"v1": b"one"}, "disk": {"v1": b"\0\xff"}}
+    )
 
 
 def test_a_put_replaces(reopen: Reopen) -> None:
     store = reopen()
     store.commit((("k", "a", b"1"),), ())
     store.commit((("k", "a", b"2"),), ())
-    assert reopen().load() == {"k": {"a": b"2"}}
+    assert contents(reopen()) == {"k": {"a": b"2"}}
 
 
 def test_the_last_put_of_one_commit_wins(reopen: Reopen) -> None:
     reopen().commit((("k", "a", b"1"), ("k", "a", b"2")), ())
-    assert reopen().load() == {"k": {"a": b"2"}}
+    assert contents(reopen()) == {"k": {"a": b"2"}}
 
 
 def test_deleting_the_last_record_removes_its_kind(reopen: Reopen) -> None:
     store = reopen()
     store.commit((("k", "a", b"1"), ("l", "a", b"2")), ())
     store.commit((), (("k", "a"),))
-    assert store.load() == reopen().load() == {"l": {"a": b"2"}}
+    assert contents(store) == contents(reopen()) == {"l": {"a": b"2"}}
 
 
 def test_deleting_a_missing_record_succeeds(reopen: Reopen) -> None:
     store = reopen()
     store.commit((), (("k", "a"),))
-    assert store.load() == {}
+    assert contents(store) == {}
 
 
 def test_deletes_come_before_puts(reopen: Reopen) -> None:
     store = reopen()
     store.commit((("k", "a", b"1"),), ())
     store.commit((("k", "a", b"2"),), (("k", "a"),))
-    assert reopen().load() == {"k": {"a": b"2"}}
+    assert contents(reopen()) == {"k": {"a": b"2"}}
 
 
 def test_an_empty_commit_and_an_empty_value(reopen: Reopen) -> None:
     store = reopen()
     store.commit((), ())
     store.commit((("k", "", b""),), ())
-    assert reopen().load() == {"k": {"": b""}}
-
-
-def test_load_returns_a_copy(reopen: Reopen) -> None:
-    store = reopen()
-    store.commit((("k", "a", b"1"),), ())
-    store.load()["k"]["a"] = b"other"
-    assert store.load() == {"k": {"a": b"1"}}
+    assert contents(reopen()) == {"k": {"": b""}}

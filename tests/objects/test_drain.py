@@ -74,7 +74,7 @@ async def test_unreadable_files_do_not_hold_up_a_drain(core, monkeypatch):
     core.sets.options = replace(core.options, wait_s=0)
     with pytest.raises(errors.UnavailableError, match="Input/output error"):
         await maintenance.drain(core, core.sets.own())
-    assert [each.files for each in await core.usage()] == [4, 2]
+    assert [each.files for each in await core.index.scan(files.usage)] == [4, 2]
 
 
 async def test_simultaneous_drains_keep_the_racks_apart(core, monkeypatch):

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from tests.objects.gateways import SMALL, assert_no_leaks, get, payload, stream
 from tests.tiers import long_except
 from vastskyd.objects import errors
+from vastskyd.objects.index import files
 from vastskyd.objects.values import Attributes, Selector
 
 STEPS = 150
@@ -222,4 +223,4 @@ async def test_store_behaves_like_the_model(core, seed):
     assert await core.count_objects("b") == 0
     await core.delete_bucket("b")
     await assert_no_leaks(core)
-    assert await core.usage() == []
+    assert await core.index.scan(files.usage) == []

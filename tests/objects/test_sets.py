@@ -153,7 +153,7 @@ async def test_files_follow_the_weights(site):
     site.change(3, weight=0)
     await put_many(site.gateways[3], 8)
     assert site.counts() == [2, 6, 0]
-    usage = await site.gateways[1].usage()
+    usage = await site.gateways[1].index.scan(files.usage)
     assert [(each.files, each.size) for each in usage] == [(2, 2 * SMALL), (6, 6 * SMALL)]
 
 

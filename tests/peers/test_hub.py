@@ -95,14 +95,6 @@ async def test_two_nodes_that_dial_each_other_end_with_one_session(lab: Lab) -> 
             assert loop.time() < deadline_s
 
 
-async def test_forget_closes_a_permanent_session(lab: Lab) -> None:
-    manager, storage = await lab.pair()
-    storage.hub.forget(M1)
-    await until(lambda: not manager.hub.connected() and not storage.hub.connected())
-    storage.hub.forget(M1)
-    assert storage.changes == [(M1, True), (M1, False)]
-
-
 async def test_keeping_again_dials_the_new_address(lab: Lab) -> None:
     manager, storage = await lab.node(M1), await lab.node(S1)
     with socket.create_server((HOST, 0)) as mute:

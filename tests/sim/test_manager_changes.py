@@ -175,7 +175,7 @@ def test_nobody_leads_before_the_records_are_in_etcd(monkeypatch: pytest.MonkeyP
 
     async def note_open(records: FakeSharedRecords) -> object:
         store = await open_records(records)
-        opened.append(bool(store.load()))
+        opened.append(any(store.rows()))
         return store
 
     async def body(cluster: SimCluster) -> None:

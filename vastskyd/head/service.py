@@ -117,7 +117,6 @@ class HeadRole:
         changed: Callable[[], None],
         dead_after_s: float = DEAD_AFTER_S,
     ) -> None:
-        self._node = node
         self._kernel = kernel
         self._clock = clock
         self._changed = changed

@@ -45,7 +45,6 @@ from vastskyd.objects.values import (
     Page,
     Part,
     Selector,
-    SetUsage,
     Summary,
     Upload,
     Verify,
@@ -258,10 +257,6 @@ class Store:
     async def count_objects(self, bucket: str) -> int:
         """Counts the versions that are not delete markers. The time is linear in their number."""
         return await self.index.scan(versions.count, bucket)
-
-    async def usage(self) -> list[SetUsage]:
-        """Returns the sets that hold files. The time is linear in the number of files."""
-        return await self.index.scan(files.usage)
 
     async def create_upload(
         self,

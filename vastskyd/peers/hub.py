@@ -157,11 +157,6 @@ class PeerHub:
         )
         self._kept[node] = _PermanentSession(addresses, port, task)
 
-    def forget(self, node: NodeId) -> None:
-        """Stops reconnecting, and ends the session."""
-        self._stop_dialing(node)
-        self.disconnect(node, "no longer wanted")
-
     def disconnect(self, node: NodeId, reason: str) -> None:
         """Ends the session, if any. The peer may connect again unless `admit` refuses it."""
         session = self._sessions.get(node)

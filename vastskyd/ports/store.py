@@ -9,9 +9,6 @@ from vastskyd.model.cluster.manager_records import Access
 class Store(Protocol):
     """An open database. Each record has a kind and a key."""
 
-    def load(self) -> dict[str, dict[str, bytes]]:
-        """Returns the content of all records by kind and key."""
-
     def rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
         """Yields the kind, key and content of each record, sorted by kind. `kind` restricts it to
         one kind. Do not commit until the iteration has finished."""

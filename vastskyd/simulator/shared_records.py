@@ -137,9 +137,6 @@ class SharedStore:
         self._opening = members.opening
         self._is_closed = False
 
-    def load(self) -> dict[str, dict[str, bytes]]:
-        return self._members.records.load()
-
     def rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
         return self._members.records.rows(kind)
 

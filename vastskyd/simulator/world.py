@@ -123,10 +123,6 @@ class GuardedStore:
         self._full = full
         self._take_s = take_s
 
-    def load(self) -> dict[str, dict[str, bytes]]:
-        self._door.point_now("store.load")
-        return self._store.load()
-
     def rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
         self._door.point_now("store.load")
         return self._store.rows(kind)

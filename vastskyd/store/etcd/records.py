@@ -118,12 +118,6 @@ class EtcdStore:
         self._rows: list[tuple[str, str, bytes]] | None = rows
         self._is_closed = False
 
-    def load(self) -> dict[str, dict[str, bytes]]:
-        found: dict[str, dict[str, bytes]] = {}
-        for kind, key, content in self.rows():
-            found.setdefault(kind, {})[key] = content
-        return found
-
     def rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
         """Yields the records. The first full read uses the rows that were loaded on opening."""
         found = read_records(self._gateway) if self._rows is None else self._rows
