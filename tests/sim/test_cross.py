@@ -16,6 +16,7 @@ DONE, REFUSED, WAITS = Result.DONE, Result.REFUSED, Result.WAITS
 DEFAULT_SAMPLE = {
     "one-host/disk-missing/more-copies": REFUSED,
     "one-host/pool-full/snapshot": REFUSED,
+    "one-host/with-snapshot/empty-head": WAITS,
     "two-hosts/backing-up/restore": DONE,
     "two-hosts/host-down/rebalance": WAITS,
     "two-hosts/served/clone": DONE,

@@ -154,6 +154,9 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
         and lacks_space_for_change(context, volume, to_copy(volume, segment))
     }
     moving = {volume.name for volume, _, _ in legs} - stuck
+    if stuck and not count_domains(context, 1, now=False):
+        yield f"no other host has disks for {_names(stuck)}; enrol disks on another host"
+        return
     if wide := stuck & {volume.name for volume, _, _ in legs if _needs_every_host(context, volume)}:
         stuck -= wide
         yield (
@@ -177,7 +180,7 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
 
 def _needs_every_host(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether the volume has more legs than there are hosts that are not being emptied."""
-    return volume.copies > count_domains(context, volume.copies, now=False) > 0
+    return volume.copies > count_domains(context, volume.copies, now=False)
 
 
 def is_unmirrored(volume: Volume, segment: Segment) -> bool:
