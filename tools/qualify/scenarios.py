@@ -17,7 +17,7 @@ FEATURES = {
     "virtual machines": ["apart/test_libvirt_lab.py"],
     "Kubernetes and Nomad": ["apart/test_csi_lab.py"],
     "Encryption at rest": ["apart/test_site_lab.py"],
-    "backups": ["apart/test_site_lab.py"],
+    "backups": ["apart/test_site_lab.py", "alone/test_standby_lab.py"],
     "TLS by default; NBD, iSCSI or NVMe/TCP between hosts; iSCSI export": [
         "../smoke/test_smoke_lab.py",
         "test_transports_lab.py::test_volumes_outlast_the_loss_of_a_storage_host",
