@@ -1,4 +1,4 @@
-"""Mutants of what is called durable: flushes, the write-intent bitmap, the two slots."""
+"""Mutants of durability: flushes, the write-intent bitmap and the metadata slots."""
 
 from tools.mutants.mutant import Mutant, mutant
 
@@ -129,7 +129,7 @@ MUTANTS = (
     # --- order -----------------------------------------------------------------------------
     mutant(
         "order-late-writes-come-last",
-        "what a killed vastskyd was writing may reach the disk after what the next one wrote",
+        "a killed vastskyd's pending write may overwrite its successor's",
         _DIRECT,
         ("        lock_exclusive(fd, offset_bytes, length)\n", ""),
         f"{_ORDER}::test_an_earlier_write_is_waited_for[write]",
@@ -143,7 +143,7 @@ MUTANTS = (
     ),
     mutant(
         "order-late-writes-are-not-read",
-        "a description is read that a killed vastskyd is still writing",
+        "disk metadata is read while a killed vastskyd's write is in flight",
         "vastskyd/udev/discovery.py",
         ("SLOT_BYTES, settled=True)", "SLOT_BYTES)"),
         f"{_ORDER}::test_slot_reads_wait_for_pending_writes",
@@ -151,7 +151,7 @@ MUTANTS = (
     # --- flushes ---------------------------------------------------------------------------
     mutant(
         "flush-only-when-asked",
-        "what an export server answers may be in the disk's cache, and is lost with its power",
+        "an export server acknowledges writes that are still in the disk's cache",
         _COMMANDS,
         ('"writethrough": not write_back', '"writethrough": False'),
         _SERVED,
@@ -180,14 +180,14 @@ MUTANTS = (
     ),
     mutant(
         "flush-nbd-hand-over",
-        "what the server offers is dropped between handshake and kernel",
+        "the server's flags are not passed from the handshake to the kernel",
         _NBD,
         ("server_flags=negotiated.flags,", "server_flags=negotiated.flags & ~4,"),
         f"{_NBD_TESTS}::test_a_connection_is_handed_over_with_all_that_was_negotiated",
     ),
     Mutant(
         "flush-description",
-        "a disk's description is called durable while it is in the disk's cache",
+        "disk metadata is not flushed",
         _DIRECT,
         (
             ("os.O_WRONLY | os.O_DIRECT | os.O_DSYNC", "os.O_WRONLY | os.O_DIRECT"),
@@ -200,7 +200,7 @@ MUTANTS = (
     ),
     mutant(
         "flush-wipe",
-        "zeros are called durable while they are in the disk's cache",
+        "a wipe is not flushed",
         _DIRECT,
         (
             "zero_open(fd, offset_bytes, length_bytes)\n        os.fsync(fd)",
@@ -225,7 +225,7 @@ MUTANTS = (
     ),
     mutant(
         "flush-store-normal",
-        "the manager's last records go with the power",
+        "the manager's last commits are lost in a power failure",
         _SQLITE,
         ('"PRAGMA synchronous = FULL"', '"PRAGMA synchronous = NORMAL"'),
         f"{_DURABLE}::test_each_commit_is_flushed_before_it_returns",
@@ -282,7 +282,7 @@ MUTANTS = (
     ),
     mutant(
         "bitmap-no-resync-seen",
-        "a leg that md fills is taken for one in sync",
+        "a rebuilding leg counts as in sync",
         "vastskyd/kernel/md/attributes.py",
         (
             'if slot == "none" else MemberState.RECOVERING',
@@ -292,14 +292,14 @@ MUTANTS = (
     ),
     mutant(
         "bitmap-no-resync-said",
-        "a leg that md fills is reported as active",
+        "a rebuilding leg is reported as active",
         "vastskyd/head/planning/layouts/array_legs.py",
         ("    if state is not MemberState.IN_SYNC:\n", "    if state is None:\n"),
         f"{_RETURNS}::test_a_leg_is_in_the_set_once_it_has_everything",
     ),
     mutant(
         "bitmap-stale-by-force",
-        "mdadm assembles by force: stale legs are taken for good",
+        "a forced assembly accepts stale legs",
         _MD,
         ('"--assemble", f"--uuid', '"--assemble", "--force", f"--uuid'),
         f"{_MDADM}::test_an_array_is_assembled_from_vetted_legs_and_never_by_force",
@@ -345,7 +345,7 @@ MUTANTS = (
     # --- the two slots ---------------------------------------------------------------------
     mutant(
         "slots-always-the-same",
-        "the slot that speaks is the one that is written",
+        "the current metadata slot is overwritten",
         _SLOTS,
         ("(found.slot + 1) % len(SLOT_OFFSETS_BYTES)", "found.slot"),
         f"{_TWO}::test_a_write_torn_at_every_block",
@@ -353,7 +353,7 @@ MUTANTS = (
     ),
     mutant(
         "slots-generation-ignored",
-        "the first whole slot speaks, be it the older one",
+        "the first intact slot is used even if it is older",
         _SLOTS,
         ("max(whole, key=lambda current: current.generation)", "whole[0]"),
         f"{_TWO}::test_a_write_torn_at_every_block",
@@ -361,28 +361,28 @@ MUTANTS = (
     ),
     mutant(
         "slots-generation-stands",
-        "the next description has no higher generation",
+        "the metadata generation is not incremented",
         _SLOTS,
         ("len(SLOT_OFFSETS_BYTES), found.generation + 1)", "len(SLOT_OFFSETS_BYTES), 1)"),
         f"{_TWO}::test_last_write_wins",
     ),
     mutant(
         "slots-checksum-ignored",
-        "a torn description is believed",
+        "torn disk metadata is accepted",
         _CODEC,
         ("slot[HEADER_BYTES:end]) != checksum:", 'slot[HEADER_BYTES:end]) == b"":'),
         f"{_TWO}::test_damaged_slot_is_reported_and_repaired_by_the_next_write",
     ),
     mutant(
         "slots-checksum-of-the-body-only",
-        "a damaged header is believed",
+        "a damaged header is accepted",
         _CODEC,
         ("blake2b(fields + rest,", "blake2b(rest,"),
         "tests/model/test_disk_metadata_codec.py::test_every_bit_of_the_header_counts",
     ),
     mutant(
         "slots-later-format-passed-over",
-        "an older description speaks where a later vastskyd wrote a newer one",
+        "the older slot is used if the newer one has an unknown format",
         _SLOTS,
         (
             "return NeedsUpgrade(error.message, error.generation)",
