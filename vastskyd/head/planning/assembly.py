@@ -336,13 +336,11 @@ def _is_useful(segment: ObservedSegment, leg: LegSpec) -> bool:
 
 def _drop_dead_paths(draft: Draft) -> None:
     spec, observed = draft.spec, draft.observed
-    in_use = {name for leg in observed.legs.values() for name in leg.paths}
     extents = {leg.extent for segment in spec.active_segments() for leg in segment.all_legs()}
-    for path in observed.paths:
-        stale = (
+    for path in observed.unused_paths:
+        if path.name.extent in extents and (
             not path.alive or path.name.epoch not in (spec.epoch, -1) or is_spare(path, observed)
-        )
-        if stale and path.name.extent in extents and kernel_name(path.device) not in in_use:
+        ):
             draft.actions.append(Disconnect(path.device))
 
 

@@ -195,7 +195,7 @@ class ObservedDevices:
         }
 
     def epochs(self, volume: VolumeId) -> frozenset[int]:
-        seen = {leg.name.epoch for leg in self.legs.values() if leg.name.volume == volume}
+        seen = {leg.name.epoch for leg in self._legs_by_volume.get(volume, ())}
         seen |= {each.name.epoch for (of, _), each in self.mirrors.items() if of == volume}
         seen |= {each.name.epoch for (of, _), each in self.copies.items() if of == volume}
         if volume in self.volumes:
@@ -259,6 +259,18 @@ class ObservedDevices:
         return next((path.transport for path in self.paths_of(leg)), Transport.NBD)
 
     # Indexes: planning looks up each leg, and a large volume has hundreds.
+
+    @cached_property
+    def unused_paths(self) -> Sequence[LegPath]:
+        used = {name for leg in self.legs.values() for name in leg.paths}
+        return [path for path in self.paths if kernel_name(path.device) not in used]
+
+    @cached_property
+    def _legs_by_volume(self) -> Mapping[VolumeId, Sequence[ObservedLeg]]:
+        found: dict[VolumeId, list[ObservedLeg]] = {}
+        for leg in self.legs.values():
+            found.setdefault(leg.name.volume, []).append(leg)
+        return found
 
     @cached_property
     def _paths_by_extent(self) -> Mapping[ExtentId, Sequence[LegPath]]:
