@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ import pytest
 from tests.drivers.csi_client import BLOCK, MOUNT, SHARED, new_volume, request_for
 from tests.sim import shapes
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.snapshots import fail_steps
 from tests.sim.hypervisors import SimHost
 from tests.sim.sharing import HEADS, TWO_HOSTS
 from vastskyd.drivers.csi.catalog import CLUSTER_KEY, NODE_KEY, UNFORMATTED_LABEL
@@ -136,6 +138,48 @@ def test_only_a_dead_node_loses_its_volume(run: Run, capability: Any) -> None:
         async with asyncio.timeout(45):
             await second.stage("v", capability)
             assert await cluster.world.hosts["h2"].read("v", 1) == 7
+
+    run(body)
+
+
+@pytest.mark.parametrize("capability", [BLOCK, SHARED], ids=["exclusive", "shared"])
+def test_volume_of_a_dead_node_can_be_deleted(run: Run, capability: Any) -> None:
+    async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
+        await first.create("v", capability)
+        await first.stage("v", capability)
+        for _ in range(2):
+            with pytest.raises(errors.BusyError, match="attached on h1"):
+                await second("DeleteVolume", volume_id="v")
+        cluster.world.power_cut("h1")
+        await asyncio.sleep(45)
+        for point in range(1, 30):
+            second.fails_at = second.asked + point
+            with suppress(errors.FailedError):
+                await second("DeleteVolume", volume_id="v")
+        assert not cluster.state().volumes
+
+    run(body)
+
+
+@pytest.mark.parametrize("fits", [True, False])
+def test_thin_clone_is_returned_only_with_its_space(run: Run, fits: bool) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        await driver.create("v", mib=200, parameters={"thin": "true", "copies": "3"})
+        await driver.stage()
+        for number in range(20):
+            await cluster.world.hosts["h1"].write("v", number, 7)
+        snapshot = await driver("CreateSnapshot", name="s", source_volume_id="v")
+        fail_steps(cluster, 5)
+        cloning = asyncio.ensure_future(driver.create("c", mib=200, **restoring(snapshot)))
+        await cluster.until("it is recorded", 5, lambda: len(cluster.state().volumes) == 2)
+        first = cluster.state_of("c").segments
+        if fits:
+            await cloning
+            assert len(cluster.state_of("c").segments) > len(first)
+        else:
+            cluster.world.power_cut("s3")
+            with pytest.raises(errors.NoSpaceError, match="clone c is deleted"):
+                await cloning
 
     run(body)
 

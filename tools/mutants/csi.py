@@ -26,4 +26,11 @@ MUTANTS = (
         ("take_idle=False", "take_idle=True"),
         "tests/sim/test_csi.py::test_only_a_dead_node_loses_its_volume[exclusive]",
     ),
+    mutant(
+        "csi-deletes-a-staged-volume",
+        "a block volume that is staged on a live node is detached and deleted",
+        "vastskyd/drivers/csi/controller.py",
+        ("elif _ABANDONED not in volume.labels:", "elif False:"),
+        "tests/sim/test_csi.py::test_volume_of_a_dead_node_can_be_deleted[exclusive]",
+    ),
 )

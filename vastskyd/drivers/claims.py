@@ -96,7 +96,7 @@ async def complete(host: Host, request: requests.JobRequest, failure: str) -> No
     """Sends a request that can be repeated, and waits for its job."""
 
     async def attempt(deadline_s: float) -> None:
-        await _finish(host, await _start(host, request), deadline_s)
+        await finish(host, await _start(host, request), deadline_s)
 
     await _retry(attempt, _deadline(CLAIM_TIMEOUT_S), failure)
 
@@ -122,7 +122,7 @@ async def _claim(
         job = await _start(host, requests.AttachVolume(volume=view.id, head=me, also=also))
     except BusyError as error:  # it has changed hands since the view
         raise _NotYetError(error.message) from error
-    await _finish(host, job, deadline_s)
+    await finish(host, job, deadline_s)
     if not host.has_device(view.name):
         raise _NotYetError("its device has not appeared")
 
@@ -141,7 +141,7 @@ async def _take_from(
 ) -> None:
     """Returns when an attach may take the volume from the node. A host that has rebooted still has
     the disks of its guests, and a detach shows whether they are open."""
-    found = await _node(host, node)
+    found = await node_view(host, node)
     if found.state != "online":
         if found.unreachable_s < DEAD_AFTER_S and not found.lost:
             raise _NotYetError(f"it is attached on {node}, which has just become unreachable")
@@ -157,7 +157,7 @@ async def _take_from(
         )
     job = await _start(host, requests.DetachVolume(volume=view.id, head=node))
     try:
-        await _finish(host, job, deadline_s, needs=node)
+        await finish(host, job, deadline_s, needs=node)
     except BusyError as error:
         hint = f"its guest probably runs on {node}: shut it down there, or migrate it"
         raise BusyError(error.message, hint=hint) from error
@@ -168,7 +168,7 @@ async def _release(host: Host, volume: str, deadline_s: float, *, wait: bool) ->
     if view.service is None and me in holders_of(view):
         job = await _start(host, requests.DetachVolume(volume=view.id, head=me))
         if wait:
-            await _finish(host, job, deadline_s)
+            await finish(host, job, deadline_s)
 
 
 def _deadline(timeout_s: float) -> float:
@@ -205,7 +205,7 @@ async def _view(host: Host, volume: str) -> views.VolumeView:
     return (await _ask(host, request, views.VolumeList)).volumes[0]
 
 
-async def _node(host: Host, node: str) -> views.NodeView:
+async def node_view(host: Host, node: str) -> views.NodeView:
     return (await _ask(host, requests.ListNodes(node=node), views.NodeList)).nodes[0]
 
 
@@ -213,11 +213,13 @@ async def _start(host: Host, request: requests.ChangeRequest) -> Job:
     return (await _ask(host, request, requests.JobStarted)).job
 
 
-async def _finish(host: Host, job: Job, deadline_s: float, needs: str = "") -> None:
+async def finish(host: Host, job: Job, deadline_s: float, needs: str = "") -> None:
     """Waits for the job, and raises its error. `needs` is a node without which it cannot end; that
     may have died a moment before it started."""
     while job.state is JobState.RUNNING:
-        if _deadline(0) > deadline_s or (needs and (await _node(host, needs)).state != "online"):
+        if _deadline(0) > deadline_s or (
+            needs and (await node_view(host, needs)).state != "online"
+        ):
             raise _NotYetError(job.message)
         request = requests.ShowJob(job=job.id, wait_s=_JOB_WAIT_S)
         (job,) = (await _ask(host, request, views.JobList)).jobs

@@ -1,6 +1,7 @@
 """Implements CSI's Controller service. It keeps no state, so any node can repeat any call."""
 
 import asyncio
+import math
 from contextlib import suppress
 
 from vastskyd.drivers import claims
@@ -19,6 +20,7 @@ from vastskyd.model.errors import (
 )
 
 _PAUSES_S = (0.1, 0.2, 0.4, 0.8, *[2.0] * 45)  # in all, less than the sidecars' timeout
+_ABANDONED = "csi-abandoned"
 _BLANK = "-blank"
 """Ends the name of a snapshot that was requested before its volume was formatted."""
 
@@ -32,11 +34,13 @@ class Controller:
         arguments.check_parameters(request.parameters)
         access = arguments.access_of(request.volume_capabilities)
         name, wanted = catalog.name_for(request.name), request.capacity_range
+        started = None
         # The lookup comes first, because a repeated call must succeed without its source.
         if await self._catalog.find(name) is None:
             with suppress(ExistsError):
-                await self._host.ask(await self._creation(request, access), requests.JobStarted)
-        volume = await self._created(name)
+                creation = await self._creation(request, access)
+                started = await self._host.ask(creation, requests.JobStarted)
+        volume = await self._created(name, started)
         size_bytes = volume.size_bytes
         fits = wanted.required_bytes <= size_bytes <= (wanted.limit_bytes or size_bytes)
         if not fits or _request_label(request, access) not in volume.labels:
@@ -97,9 +101,11 @@ class Controller:
     async def _includes(self, topology: Message) -> bool:
         return topology.segments.get(CLUSTER_KEY) in (None, await self._catalog.cluster())
 
-    async def _created(self, name: str) -> views.VolumeView:
+    async def _created(self, name: str, started: requests.JobStarted | None) -> views.VolumeView:
         for pause_s in _PAUSES_S:
             if (volume := await self._catalog.find(name)) is None:
+                if started:
+                    await claims.finish(self._host, started.job, math.inf)  # raises the reason
                 message = f"another volume is named {name}, or its creation failed"
                 raise ExistsError(message, hint="see `vastskyctl job list`")
             if volume.state is VolumeState.AVAILABLE and not volume.clone_pending:
@@ -117,8 +123,23 @@ class Controller:
     async def delete_volume(self, request: Message) -> None:
         with suppress(NotFoundError):
             volume = await self._catalog.volume(request.volume_id)
+            if volume.attachment is not None:
+                await self._detach_if_abandoned(volume)
             deletion = requests.DeleteVolume(volume=volume.name, when_unused=True)
             await self._host.ask(deletion, requests.JobStarted)
+
+    async def _detach_if_abandoned(self, volume: views.VolumeView) -> None:
+        """A dead node never unstages its volume, and only an attach fences it. The label lets a
+        repeated call tell that attachment from a staged one."""
+        host, holders = self._host, claims.holders_of(volume)
+        if "online" not in [(await claims.node_view(host, each)).state for each in holders]:
+            label = requests.SetLabels(volume=volume.id, add=(_ABANDONED,), remove=())
+            await host.ask(label, requests.Done)
+            await claims.claim(host, volume.id, take_idle=False)
+        elif _ABANDONED not in volume.labels:
+            return
+        detach = requests.DetachVolume(volume=volume.id)
+        await claims.complete(host, detach, f"volume {volume.name} was not detached")
 
     async def validate(self, request: Message) -> Fields:
         volume = await self._catalog.volume(request.volume_id)

@@ -10,7 +10,7 @@ from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.uses import user_views
 from vastskyd.manager.rules.legs.copy_changes import change_note
 from vastskyd.manager.state.caches import leg_obstacle, use_obstacle, volume_obstacle
-from vastskyd.manager.state.clones import is_on_source, is_pending, pending_obstacle
+from vastskyd.manager.state.clones import is_on_source, is_tentative, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.pools import is_thin, pool_report
@@ -268,7 +268,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         journals=() if brief else _segment_views(context, volume.journals, statuses),
         raw_bytes=_raw_bytes(context, volume),
         tolerated_failures=tolerated_failures(context, volume),
-        clone_pending=is_pending(context, volume),
+        clone_pending=is_tentative(context, volume),
         clone_obstacle=pending_obstacle(context, volume),
     )
     for extension in context.extensions:
@@ -347,10 +347,10 @@ def cache_note(
     is_wanted = volume.cache is CacheMode.WRITE_BACK
     why = volume_obstacle(volume) or use_obstacle(volume) if is_wanted else ""
     if why or not is_wanted:
-        is_pending = any(status.write_back for status in statuses.values())
+        is_tentative = any(status.write_back for status in statuses.values())
         notes = (
             why and f"not used, because {why}",
-            is_pending and "some legs still use write-back",
+            is_tentative and "some legs still use write-back",
         )
         return "; ".join(note for note in notes if note)
     on = volume.attachment

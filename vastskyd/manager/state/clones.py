@@ -10,7 +10,7 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.jobs import CLONE_JOBS
-from vastskyd.model.cluster.records import Leg, Volume
+from vastskyd.model.cluster.records import AttachmentState, Leg, Volume
 from vastskyd.model.errors import (
     ConflictError,
     NoSpaceError,
@@ -70,6 +70,13 @@ def is_mapped(context: PlanningContext, clone: Volume) -> bool:
     return all(is_ready(context, leg.extent) for leg in legs)
 
 
+def is_tentative(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether a clone lacks its snapshot, or may yet be deleted for lack of space."""
+    on = volume.attachment
+    is_unproven = volume.pool is not None and not (on and on.state is AttachmentState.ATTACHED)
+    return is_pending(context, volume) or (is_unproven and not is_mapped(context, volume))
+
+
 def source_error(context: PlanningContext, clone: Volume) -> VastskyError | None:
     """Returns why the clone's source cannot serve it; None if it is merely slow."""
     source = source_of(context, clone)
@@ -100,7 +107,7 @@ def _unreachable_part(context: PlanningContext, source: Volume) -> str:
 
 def pending_obstacle(context: PlanningContext, volume: Volume) -> str:
     """Returns why a clone cannot get its snapshot; empty if it has one, or is about to."""
-    error = source_error(context, volume) if is_pending(context, volume) else None
+    error = source_error(context, volume) if is_tentative(context, volume) else None
     return "" if error is None else f"{error.message}; {error.hint}"
 
 

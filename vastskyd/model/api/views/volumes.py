@@ -293,7 +293,7 @@ class VolumeView(Record):
     release."""
     clone_pending: bool = False
     """Whether the volume is a clone whose snapshot does not exist yet. It may then still include
-    later writes to its source. Also true while its compaction is being prepared."""
+    later writes to its source. Also true while a thin clone or a compaction is being prepared."""
     clone_obstacle: str = ""
     """The fault of the source that keeps a pending clone from getting its snapshot, if any."""
     labels: tuple[str, ...] = ()
