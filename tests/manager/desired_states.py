@@ -1,12 +1,13 @@
 """Builds all desired states at once. The manager itself builds only the outdated ones."""
 
-from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder, DesiredStates
+from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pending_volumes import Unsent
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.desired_state import NodeDesiredState
 
 
-def desired_states(context: PlanningContext) -> dict[NodeId, DesiredStates]:
+def desired_states(context: PlanningContext) -> dict[NodeId, NodeDesiredState]:
     """Returns the desired state of every node.
 
     Nodes that were unreachable during a database rebuild get none: the records may lack data that
@@ -15,4 +16,4 @@ def desired_states(context: PlanningContext) -> dict[NodeId, DesiredStates]:
     builder = DesiredStateBuilder()
     builder.outdated(context, Unsent(everything=True))
     nodes = context.records.nodes
-    return {id_: builder.build(context, node) for id_, node in nodes.items() if not node.unseen}
+    return {id_: builder.request(context, id_).desired for id_ in nodes if not nodes[id_].unseen}

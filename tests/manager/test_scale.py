@@ -1,7 +1,8 @@
 """What the manager does after a small event does not grow with the cluster."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -104,6 +105,46 @@ def test_queries_of_drivers_do_not_depend_on_the_number_of_volumes(tmp_path: Pat
             with Instructions() as executed:
                 await bench.ask(request)
             counts.append(executed.count)
+        store.close()
+        return counts
+
+    small, large = asyncio.run(measured(100)), asyncio.run(measured(10_000))
+    assert all(more < 2 * fewer for fewer, more in zip(small, large, strict=True)), (small, large)
+
+
+@pytest.mark.long
+def test_changes_by_drivers_do_not_depend_on_the_number_of_volumes(tmp_path: Path) -> None:
+    """Counts the manager's work until all hosts have reported the change."""
+
+    async def cost(bench: Bench, request: requests.ChangeRequest) -> int:
+        @contextmanager
+        def uncounted() -> Iterator[None]:
+            before = executed.count
+            yield
+            executed.count = before
+
+        bench.hosts.apart = uncounted  # type: ignore[method-assign]
+        with Instructions() as executed:
+            await bench.ask(request)
+            await bench.settle()
+        assert all(job.state == "done" for job in bench.manager.records.jobs.values())
+        return executed.count
+
+    async def measured(volumes: int) -> list[int]:
+        store = SqliteStore(tmp_path / f"{volumes}.db")
+        fill(store, volumes, 32)
+        bench = Bench(32, store)
+        await bench.connect()
+        bench.manager._recheck_s = float("inf")
+        await create(bench, "first")  # fills the cache of free space
+        await bench.settle()
+        changes = (
+            requests.CreateVolume(name="new", size_bytes=LENGTH_BYTES),
+            requests.AttachVolume(volume="new", head=bench.nodes[1]),
+            requests.DetachVolume(volume="new"),
+            requests.DeleteVolume(volume="new"),
+        )
+        counts = [await cost(bench, each) for each in changes]
         store.close()
         return counts
 

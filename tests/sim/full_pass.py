@@ -3,15 +3,13 @@
 import math
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from typing import Any
 from weakref import WeakKeyDictionary
 
 import msgspec
 
 from tests.manager.desired_states import desired_states
-from vastskyd.manager.derived.desired_state_builder import (
-    DesiredStateBuilder,
-    DesiredStates,
-)
+from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
@@ -19,17 +17,20 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.indexes import Indexes
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.space.balancing import Balancing
-from vastskyd.model.cluster.records import Node
 from vastskyd.model.ids import NodeId
+from vastskyd.model.protocol.patches import desired_after
+from vastskyd.model.state.desired_state import NodeDesiredState
 
 
 @contextmanager
 def compared() -> Iterator[None]:
     """Compares after each pass inside the `with` block."""
-    reconcile_pending, build = Manager._reconcile, DesiredStateBuilder.build
+    reconcile_pending, build = Manager._reconcile, DesiredStateBuilder.request
     overlooked: list[str] = []
     # Weak, because each comparison creates a builder of its own.
-    told: WeakKeyDictionary[DesiredStateBuilder, dict[NodeId, DesiredStates]] = WeakKeyDictionary()
+    told: WeakKeyDictionary[DesiredStateBuilder, dict[NodeId, NodeDesiredState]] = (
+        WeakKeyDictionary()
+    )
 
     async def checked(manager: Manager) -> None:
         await reconcile_pending(manager)
@@ -40,19 +41,18 @@ def compared() -> Iterator[None]:
         if not overlooked:
             overlooked.extend(_indexed_wrongly(manager.records))
 
-    def remembered(
-        builder: DesiredStateBuilder, context: PlanningContext, node: Node
-    ) -> DesiredStates:
-        told.setdefault(builder, {})[node.id] = state = build(builder, context, node)
-        return state
+    def remembered(builder: DesiredStateBuilder, context: Any, node: NodeId, *more: Any) -> Any:
+        request, states = build(builder, context, node, *more), told.setdefault(builder, {})
+        states[node] = desired_after(states.get(node), request)
+        return request
 
     Manager._reconcile = checked  # type: ignore[method-assign]
-    DesiredStateBuilder.build = remembered  # type: ignore[method-assign]
+    DesiredStateBuilder.request = remembered  # type: ignore[method-assign]
     try:
         yield
     finally:
         Manager._reconcile = reconcile_pending  # type: ignore[method-assign]
-        DesiredStateBuilder.build = build  # type: ignore[method-assign]
+        DesiredStateBuilder.request = build  # type: ignore[method-assign]
     assert not overlooked, "\n".join(overlooked)
 
 
@@ -90,7 +90,7 @@ def _filled(index: object) -> object:
     return index
 
 
-def _told_wrongly(manager: Manager, told: Mapping[NodeId, DesiredStates]) -> list[str]:
+def _told_wrongly(manager: Manager, told: Mapping[NodeId, NodeDesiredState]) -> list[str]:
     """Returns the nodes whose desired state would be another if it were computed anew."""
     if not manager._state.cluster or manager.is_behind:
         return []
@@ -100,8 +100,15 @@ def _told_wrongly(manager: Manager, told: Mapping[NodeId, DesiredStates]) -> lis
         for node, state in told.items()
         if manager._node_status[node].online
         and node not in manager._unaccepted
-        and states.get(node) != state
+        and _contents(states.get(node)) != _contents(state)
     ]
+
+
+def _contents(state: NodeDesiredState | None) -> object:
+    if state is None:
+        return None
+    extents = tuple(sorted(state.storage.extents, key=lambda each: each.id))
+    return msgspec.structs.replace(state.storage, extents=extents), state.head, state.backups
 
 
 def _fresh_context(manager: Manager) -> PlanningContext:

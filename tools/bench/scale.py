@@ -37,6 +37,7 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.protocol import peer_requests
+from vastskyd.model.protocol.patches import desired_after, report_patch
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import ExtentPresence, NodeDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import (
@@ -166,6 +167,8 @@ class Hosts:
         self.manager: Manager | None = None
         self.states = {} if states is None else states
         self.own_s = 0.0
+        self._reported: dict[NodeId, tuple[int, int]] = {}
+        self._bases: dict[NodeId, NodeDesiredState] = {}
         self.sequence = count(1)
 
     def connected(self) -> frozenset[NodeId]:
@@ -187,7 +190,10 @@ class Hosts:
             with self.apart():
                 received = _received(frame)
                 assert isinstance(received, peer_requests.ApplyDesiredState)
-                self.states[node] = received.desired
+                is_patch = isinstance(received, peer_requests.PatchDesiredState)
+                if old := self.states[node] if is_patch else None:
+                    self._bases.setdefault(node, old)
+                self.states[node] = desired_after(old, received)
         return requests.Done()
 
     async def report(self, node: NodeId) -> None:
@@ -195,8 +201,13 @@ class Hosts:
         with self.apart():
             report = report_of(self.states[node], self.manager.records, next(self.sequence))
             request = peer_requests.SendReport(report=report)
+            base, last = self._bases.pop(node, None), self.manager._last_reports.get(node)
+            # A test may have sent a report of its own in between.
+            if base and last and self._reported.get(node) == (base.revision, last[1]):
+                request = report_patch(report_of(base, self.manager.records, last[1]), report)
+            self._reported[node] = report.revision, report.sequence
             frame = encode_request(0, request, WireLimits().frame_bytes)
-            del report, request
+            del report, request, base
         await self.manager.route(node, _received(frame))
 
 
@@ -231,7 +242,7 @@ def report_of(desired: NodeDesiredState, known: ClusterState, sequence: int) -> 
     return NodeReportedState(
         boot_id="b", life="l", sequence=sequence, revision=desired.revision,
         storage=StorageReportedState(disks=disks, extents=extents),
-        head=HeadReportedState(volumes=volumes), version="0.3.0",
+        head=HeadReportedState(volumes=volumes), version="0.3.0", capabilities=("patches",),
     )  # fmt: skip
 
 

@@ -154,6 +154,20 @@ MUTANTS = (
         f"{_MOVES}::test_while_the_old_head_is_being_fenced_no_head_has_the_volume",
     ),
     mutant(
+        "patch-of-another-state",
+        "a host applies a patch although it has missed the one before",
+        "vastskyd/model/protocol/patches.py",
+        ("old is None or old.revision != request.base:", "old is None:"),
+        "tests/sim/test_patches.py::test_lost_patch_is_made_up_for[PatchDesiredState-ignored]",
+    ),
+    mutant(
+        "patch-of-another-report",
+        "the manager applies a patch although it has missed the report before",
+        "vastskyd/manager/service.py",
+        ("if (report.life, request.base) != (life, number):", "if False:"),
+        "tests/sim/test_patches.py::test_lost_patch_is_made_up_for[PatchReport-ignored]",
+    ),
+    mutant(
         "fence-given-up-is-forgotten",
         "a volume whose last head could not be fenced counts as detached",
         _MOVING,

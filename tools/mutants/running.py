@@ -36,7 +36,7 @@ MUTANTS = (
         "running-stale-states",
         "a host does not receive the new states of a volume's other legs",
         "vastskyd/manager/derived/dependents.py",
-        ("if _of_volume(old) == _of_volume(new):", "if old and new:"),
+        ("is_due=_of_volume(old) != _of_volume(new)", "is_due=not (old and new)"),
         "tests/sim/test_full_pass.py::test_incremental_pass_matches_under_random_faults",
     ),
     mutant(

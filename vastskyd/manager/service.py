@@ -60,7 +60,6 @@ from vastskyd.model.metrics import Steps
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
 from vastskyd.model.revisions import first_revision
-from vastskyd.model.state.desired_state import NodeDesiredState, NodeSettings
 from vastskyd.peers.store_ca import certify
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
@@ -405,20 +404,18 @@ class Manager:
         """Sends the newest desired state until the node has accepted it or cannot be reached."""
         while node in self._unaccepted:
             try:
-                desired = await self._newest_state(node)
-                if desired is None:
+                if (request := await self._newest_state(node)) is None:
                     return
-                request = peer_requests.ApplyDesiredState(desired=desired)
                 await self._peers.call(node, request, _PUSH_TIMEOUT_S)
             except Exception as raised:  # noqa: BLE001  # as_vastsky_error logs it
                 error = as_vastsky_error(f"tell {node}", raised)
                 log.warning("the desired state of %s: %s", node, error.message)
                 return
-            self._accepted_managers[node] = desired.managers
-            if desired.revision == self._node_status[node].sent_revision:
+            self._accepted_managers[node] = request.desired.managers
+            if request.desired.revision == self._node_status[node].sent_revision:
                 self._unaccepted.pop(node, None)
 
-    async def _newest_state(self, node: NodeId) -> NodeDesiredState | None:
+    async def _newest_state(self, node: NodeId) -> peer_requests.ApplyDesiredState | None:
         """Returns the node's desired state, or None if none may be sent now. States are computed
         one at a time, and requests are answered in between."""
         async with self._building:
@@ -427,17 +424,9 @@ class Manager:
                 self._unaccepted.pop(node, None)
             if node not in self._unaccepted or node in self._outdated:
                 return None
-            revision = self._node_status[node].sent_revision
-            state = self._desired.build(self._context(), known := self._state.nodes[node])
+            request = self._desired.request(self._context(), node, manager_hosts(self._state))
             await asyncio.sleep(0)
-        return NodeDesiredState(
-            revision=revision,
-            storage=state.storage,
-            head=state.head,
-            backups=state.backups,
-            managers=manager_hosts(self._state),
-            settings=NodeSettings(rack=known.rack, roles=known.roles) if known.edited else None,
-        )
+        return request
 
     # --- node status --------------------------------------------------------------------
 
@@ -477,8 +466,12 @@ class Manager:
             return
         if not self._revision or report.revision < node_status.session_revision:
             return
-        self._last_reports[node] = (report.life, report.sequence)
         after = node_status.with_report(report, self._shared)
+        if isinstance(request, peer_requests.PatchReport):
+            if (report.life, request.base) != (life, number):
+                raise InvalidError(f"the manager lacks report {request.base} of {node}")
+            after = after.completed_from(node_status, request)
+        self._last_reports[node] = (report.life, report.sequence)
         if after != node_status:
             self._node_status[node] = after
             self._view_revision += 1

@@ -15,6 +15,7 @@ from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
+from vastskyd.model.protocol.patches import desired_after, report_patch
 from vastskyd.model.record import Record
 from vastskyd.model.revisions import generation_of
 from vastskyd.model.state.capabilities import RELEASE_REPORT
@@ -114,6 +115,8 @@ class NodeAgent:
         self._sequence = 0
         self._report_due = _Wakeup()
         self._last_sent: _Content | None = None
+        self._last_report: NodeReportedState | None = None
+        self._is_patched = False  # a manager that sends patches also accepts them
         self.reported_problems: tuple[str, ...] | None = None
         """The problems in the last report that the manager acknowledged in this session."""
 
@@ -146,8 +149,10 @@ class NodeAgent:
         match request:
             case peer_requests.ApplyDesiredState() if peer in self._managers.hosts:
                 self._managers.follow(peer, request.desired.revision)
-                can_apply = self.identity_told(peer, request.desired)
-                return self._accept(request.desired) if can_apply else requests.Done()
+                desired = desired_after(self._desired, request)
+                self._is_patched = isinstance(request, peer_requests.PatchDesiredState)
+                can_apply = self.identity_told(peer, desired)
+                return self._accept(desired) if can_apply else requests.Done()
             case peer_requests.Introduce() if peer in self._managers.hosts:
                 return await self._introduce()
             case peer_requests.ReadStatistics(volume=volume) if peer in self._managers.hosts:
@@ -302,11 +307,13 @@ class NodeAgent:
             problems=problems,
             **parts,
         )
-        self._last_sent = content
+        request = peer_requests.SendReport(report=report)
+        # A report is complete after a failure, in a new session, and when it is only repeated.
+        if self._is_patched and self._last_report and self._last_sent not in (None, content):
+            request = report_patch(self._last_report, report)
+        self._last_sent, self._last_report = content, report
         try:
-            await self._peers.call(
-                self._managers.leader, peer_requests.SendReport(report=report), _REPORT_TIMEOUT_S
-            )
+            await self._peers.call(self._managers.leader, request, _REPORT_TIMEOUT_S)
         except VastskyError as error:
             self._last_sent = None
             log.debug("report: %s", error.message)

@@ -18,7 +18,7 @@ from vastskyd.model.cluster.records import (
     Volume,
 )
 from vastskyd.model.cluster.uses import UseState
-from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Record
 
 
@@ -27,11 +27,13 @@ class Dependents:
 
     `everything`: all nodes are affected. `nodes` have changed extents or export servers. `volumes`
     holds (head, volume) pairs whose volume spec may have changed, and `parts` the nodes whose disk
-    specs may have changed.
+    specs may have changed. `extents` holds those whose specs may have changed, unless a node or a
+    disk has: then `hardware` is set.
     """
 
     def __init__(self, records: ClusterState) -> None:
-        self.everything = False
+        self.everything = self.hardware = False
+        self.extents: set[tuple[NodeId, DiskId, ExtentId]] = set()
         self.nodes: set[NodeId] = set()
         self.volumes: dict[tuple[NodeId, VolumeId], None] = {}
         self.parts: dict[NodeId, None] = {}
@@ -55,7 +57,7 @@ class Dependents:
                 self._follow_disk(old, new)
             case Extent() as extent:
                 if _of_extent(old) != _of_extent(new):
-                    self.nodes |= self._hosts_of([extent.id], extent)
+                    self._add_extents([extent.id], extent)
                     source = source_volume(extent.disk)
                     self.add_volumes([extent.volume, *([source] if source else [])])
                 if new is None:
@@ -74,10 +76,11 @@ class Dependents:
         for segment in () if volume is None else volume.stored_segments():
             if segment.index == extent.segment:
                 legs = [leg.extent for leg in segment.all_legs()]
-                self.nodes |= self._hosts_of(legs if extent.id in legs else ())
+                self._add_extents(legs if extent.id in legs else ())
 
     def _follow_node(self, node: NodeId, old: Record | None, new: Record | None) -> None:
         self.parts[node] = None
+        self.hardware |= _of_node(old) != _of_node(new)
         if old is None or new is None:
             self.nodes.add(node)
         elif _of_node(old) != _of_node(new):
@@ -98,6 +101,7 @@ class Dependents:
         if _of_disk(old) == _of_disk(new):
             return
         self.nodes |= nodes
+        self.hardware = True
         disk = new or old
         if not isinstance(disk, Disk):
             return
@@ -118,24 +122,27 @@ class Dependents:
                 self.add_volumes(each.clone for each in volume.pool.clones)
         before, after = _of_uses(old), _of_uses(new)
         self.nodes |= {node for node in {*before, *after} if before.get(node) != after.get(node)}
-        if _of_volume(old) == _of_volume(new):
-            return
         for volume in (old, new):
             if isinstance(volume, Volume):
-                self._add_storage_hosts(volume)
+                self._add_storage_hosts(volume, is_due=_of_volume(old) != _of_volume(new))
         if new is None and isinstance(old, Volume):
             extents = self._records.extents
             in_work = self._records.indexes.in_work
-            self.nodes |= self._hosts_of(e for e in in_work if extents[e].volume == old.id)
+            self._add_extents(e for e in in_work if extents[e].volume == old.id)
 
-    def _add_storage_hosts(self, volume: Volume) -> None:
+    def _add_storage_hosts(self, volume: Volume, *, is_due: bool = True) -> None:
         legs = (leg.extent for segment in volume.stored_segments() for leg in segment.all_legs())
-        self.nodes |= self._hosts_of(legs)
+        self._add_extents(legs, is_due=is_due)
 
-    def _hosts_of(self, extents: Iterable[ExtentId], gone: Extent | None = None) -> set[NodeId]:
+    def _add_extents(
+        self, extents: Iterable[ExtentId], gone: Extent | None = None, *, is_due: bool = True
+    ) -> None:
+        """Unless `is_due`, the extents are sent with their hosts' next change."""
         found = (self._records.extents.get(extent, gone) for extent in extents)
-        disks = (self._records.disk_or_pool(e.disk) for e in found if e is not None)
-        return {disk.node for disk in disks if disk is not None}
+        disks = ((e.id, self._records.disk_or_pool(e.disk)) for e in found if e is not None)
+        places = {(disk.node, disk.id, extent) for extent, disk in disks if disk is not None}
+        self.extents |= places
+        self.nodes.update(node for node, _, _ in places if is_due)
 
 
 # These functions return the parts of a record that desired states depend on, for comparison.

@@ -62,6 +62,9 @@ from vastskyd.model.state.desired_state import (
 from vastskyd.model.state.reported_state import CandidateStatus, ExtentCondition
 from vastskyd.model.units import SECTOR_BYTES, align_up
 
+VolumeNames = dict[DiskId, tuple[str, ...]]
+"""A cache of the names of the volumes on each disk."""
+
 # The ports of the kernel's targets. NBD servers have a port for each head.
 _PORTS = {Transport.ISCSI: ISCSI_PORT, Transport.NVME: NVME_PORT}
 
@@ -83,7 +86,7 @@ _NO_DISK, _NO_NODE = DiskId(""), NodeId("")
 _ISCSI = Transport.ISCSI
 
 
-def disk_spec(context: PlanningContext, disk: Disk) -> DiskSpec:
+def disk_spec(context: PlanningContext, disk: Disk, names: VolumeNames) -> DiskSpec:
     return DiskSpec(
         id=disk.id,
         path=disk.path,
@@ -92,7 +95,7 @@ def disk_spec(context: PlanningContext, disk: Disk) -> DiskSpec:
         wipe=disk.wipe,
         failing=disk.smart_ignored,
         automatic=disk.automatic,
-        info=manager_disk_info(context, disk),
+        info=manager_disk_info(context, disk, names),
         disk_class=disk.disk_class,
     )
 
@@ -530,17 +533,15 @@ def _is_suspect(
     return was_unclean and may_have_suspects(volume, segment)
 
 
-def manager_disk_info(context: PlanningContext, disk: Disk) -> ManagerDiskInfo:
-    volumes = context.records.volumes
-    names = {
-        volumes[extent.volume].name
-        for extent in context.records.extents_on(disk.id)
-        if extent.state is not _RELEASED and extent.volume in volumes
-    }
+def manager_disk_info(context: PlanningContext, disk: Disk, names: VolumeNames) -> ManagerDiskInfo:
+    if disk.id not in names:
+        volumes = context.records.volumes
+        ids = {e.volume for e in context.records.extents_on(disk.id) if e.state is not _RELEASED}
+        names[disk.id] = tuple(sorted(volumes[each].name for each in ids if each in volumes))
     return ManagerDiskInfo(
         state=disk.state,
         reason=disk.reason,
-        volumes=tuple(sorted(names)),
+        volumes=names[disk.id],
         smart_read_s=0.0 if disk.smart is None else disk.smart.read_s,
         warnings=tuple(smart_warnings(context, disk)),
     )

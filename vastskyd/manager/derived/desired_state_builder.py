@@ -5,12 +5,13 @@ record change are derived from the records (dependents.py). Reports affect only 
 state; each such part is compared with a digest of what was last sent.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
 from vastskyd.manager.derived.dependents import Dependents
 from vastskyd.manager.derived.desired_state import (
+    VolumeNames,
     candidate_messages,
     disk_spec,
     export_servers,
@@ -22,34 +23,40 @@ from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
 from vastskyd.manager.rules.legs.scrub import admitted_scrubs
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pending_volumes import Unsent
+from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, DiskState, Node
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.protocol.peer_requests import ApplyDesiredState, PatchDesiredState
 from vastskyd.model.state.backup_state import BackupsDesiredState
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.desired_state import (
     HeadDesiredState,
+    NodeDesiredState,
+    NodeSettings,
     StorageDesiredState,
     VolumeSpec,
 )
 
-
-class DesiredStates(msgspec.Struct, frozen=True):
-    """The desired state of one node, without a revision."""
-
-    storage: StorageDesiredState
-    head: HeadDesiredState
-    backups: BackupsDesiredState = BackupsDesiredState()
+# With fewer extents and volumes than this, a patch would save little.
+_PATCHES_FROM = 100
 
 
-class _SentDigests(msgspec.Struct, frozen=True):
-    """Digests of the disk specs and of each volume spec that were last sent to a node."""
+class _Sent(msgspec.Struct):
+    """Digests of the disk specs and of each volume spec that were last sent to a node, and what
+    may have changed since."""
 
-    disks: int
-    volumes: dict[VolumeId, int]
+    revision: int = 0
+    can_patch: bool = True
+    disks: int = 0
+    volumes: dict[VolumeId, int] = {}
+    names: VolumeNames = {}
+    changed_extents: set[ExtentId] = set()
+    changed_volumes: set[VolumeId] = set()
 
 
 class DesiredStateBuilder:
     def __init__(self) -> None:
-        self._sent: dict[NodeId, _SentDigests] = {}
+        self._sent: dict[NodeId, _Sent] = {}
         self._rebuilds: frozenset[ExtentId] = frozenset()
         self._scrubs: frozenset[VolumeId] = frozenset()
 
@@ -66,16 +73,21 @@ class DesiredStateBuilder:
             for extension in context.extensions:
                 found.add_volumes(extension.dependents(context.records, change))
         found.add_volumes((*changes.volumes, *self._admit(context)))
+        for sent in self._sent.values() if found.everything or found.hardware else ():
+            sent.can_patch = False
         if found.everything:
             return set(context.records.nodes)
         nodes = set(found.nodes)
-        nodes |= {
-            head
-            for head, volume in found.volumes
-            if head not in nodes
-            and (told := self._sent.get(head)) is not None
-            and told.volumes.get(volume) != self._digest_of(context, head, volume)
-        }
+        for node, disk, extent in found.extents:
+            if told := self._sent.get(node):
+                told.changed_extents.add(extent)
+                told.names.pop(disk, None)
+        for head, volume in found.volumes:
+            if (told := self._sent.get(head)) and (
+                head in nodes or told.volumes.get(volume) != self._digest_of(context, head, volume)
+            ):
+                told.changed_volumes.add(volume)
+                nodes.add(head)
         for node in (*found.parts, *changes.nodes):
             told, known = self._sent.get(node), context.records.nodes.get(node)
             if node not in nodes and told is not None and known is not None:
@@ -97,68 +109,90 @@ class DesiredStateBuilder:
         yield from sorted(self._scrubs ^ scrubs)
         self._rebuilds, self._scrubs = frozenset(rebuilds), scrubs
 
-    def build(self, context: PlanningContext, node: Node) -> DesiredStates:
-        """Returns the node's desired state, and remembers digests of it."""
-        records = context.records
+    def request(
+        self, context: PlanningContext, node_id: NodeId, managers: tuple[ManagerHost, ...] = ()
+    ) -> ApplyDesiredState:
+        """Returns the node's desired state or a patch of it, and remembers digests of it."""
+        records, status = context.records, context.node_status[node_id]
+        node, sent = records.nodes[node_id], self._sent.get(node_id) or _Sent(can_patch=False)
+        # A failed request is repeated in full. The node may then have either version.
+        base, is_new = sent.revision, sent.revision != status.sent_revision
+        is_large = len(status.extents) + len(status.volumes) >= _PATCHES_FROM
+        if is_new and is_large and sent.can_patch and status.has(Capability.PATCHES):
+            # Volumes that are not at rest depend on much more than their records.
+            busy = {each.id for each in context.volumes() if each.id in sent.volumes}
+            volumes = tuple(sorted(sent.changed_volumes | busy))
+            extents = tuple(sorted(sent.changed_extents))
+            desired = self._build(context, node, managers, extents, volumes)
+            return PatchDesiredState(desired=desired, base=base, extents=extents, volumes=volumes)
+        self._sent[node_id], indexes = _Sent(can_patch=is_new), records.indexes
+        stored = (e for disk in records.disks_of(node_id) for e in indexes.on_disk.get(disk.id, ()))
+        attached = sorted(indexes.attached_on.get(node_id, ()))
+        return ApplyDesiredState(desired=self._build(context, node, managers, stored, attached))
+
+    def _build(
+        self,
+        context: PlanningContext,
+        node: Node,
+        managers: tuple[ManagerHost, ...],
+        extent_ids: Iterable[ExtentId],
+        volume_ids: Iterable[VolumeId],
+    ) -> NodeDesiredState:
+        """Returns the desired state with only these extents and volumes. Extents in pools are
+        always included, because they move with their source's attachment."""
+        records, sent = context.records, self._sent[node.id]
         storage = self._storage_without_extents(context, node)
-        extents = tuple(
-            extent_spec(context, disk, extent)
-            for disk in (*records.disks_of(node.id), *records.pools_on(node.id))
-            if disk.state is not DiskState.UNSEEN
-            for extent in records.extents_on(disk.id)
-        )
-        heads = {spec.head for spec in extents if spec.head is not None}
-        attached = (
-            self._volume_spec(context, node, volume)
-            for volume in sorted(records.indexes.attached_on.get(node.id, ()))
-        )
-        volumes = tuple(spec for spec in attached if spec is not None)
-        self._sent[node.id] = _SentDigests(
-            _digest(storage), {each.id: _digest(each) for each in volumes}
-        )
+        disks = {spec.id: records.disks[spec.id] for spec in storage.disks}
+        found = map(records.extents.get, extent_ids)
+        on_disks = [(disks[each.disk], each) for each in found if each and each.disk in disks]
+        in_pools = [(d, e) for d in records.pools_on(node.id) for e in records.extents_on(d.id)]
+        extents = tuple(extent_spec(context, *each) for each in on_disks + in_pools)
+        servers = export_servers(context, {spec.head for spec in extents if spec.head is not None})
+        volumes = []
+        for volume in volume_ids:
+            sent.volumes.pop(volume, None)
+            if spec := self._volume_spec(context, node.id, volume):
+                volumes.append(spec)
+                sent.volumes[volume] = _digest(spec)
+        sent.revision, sent.disks = context.node_status[node.id].sent_revision, _digest(storage)
+        sent.changed_extents, sent.changed_volumes = {extent.id for _, extent in in_pools}, set()
         runs = [t.run for t in records.backup_tasks.values() if t.run and t.head == node.id]
-        return DesiredStates(
-            msgspec.structs.replace(
-                storage, extents=extents, servers=export_servers(context, heads)
-            ),
-            HeadDesiredState(
-                volumes=volumes,
+        return NodeDesiredState(
+            revision=sent.revision,
+            storage=msgspec.structs.replace(storage, extents=extents, servers=servers),
+            head=HeadDesiredState(
+                volumes=tuple(volumes),
                 sync_rate_min_kib_s=context.policy.sync_rate_min_kib_s,
                 sync_rate_max_kib_s=context.policy.sync_rate_max_kib_s,
                 uses=use_specs(context, node.id),
             ),
-            BackupsDesiredState(runs=tuple(sorted(runs, key=lambda run: run.id))),
+            backups=BackupsDesiredState(runs=tuple(sorted(runs, key=lambda run: run.id))),
+            managers=managers,
+            settings=NodeSettings(rack=node.rack, roles=node.roles) if node.edited else None,
         )
 
     def _storage_without_extents(self, context: PlanningContext, node: Node) -> StorageDesiredState:
-        disks = context.records.disks_of(node.id)
+        disks = (d for d in context.records.disks_of(node.id) if d.state is not DiskState.UNSEEN)
         return StorageDesiredState(
-            disks=tuple(
-                disk_spec(context, disk) for disk in disks if disk.state is not DiskState.UNSEEN
-            ),
+            disks=tuple(disk_spec(context, disk, self._sent[node.id].names) for disk in disks),
             candidates=candidate_messages(context, node.id),
         )
 
     def _volume_spec(
-        self, context: PlanningContext, head: Node, volume_id: VolumeId
+        self, context: PlanningContext, head_id: NodeId, volume_id: VolumeId
     ) -> VolumeSpec | None:
         """Returns the volume's spec for its head, or None while the head may not use it."""
+        head = context.records.nodes.get(head_id)
+        if head is None or volume_id not in context.records.indexes.attached_on.get(head_id, ()):
+            return None
         volume = context.records.volumes[volume_id]
         attachment = volume.attachment
         if attachment is None or attachment.state not in HEAD_HAS_VOLUME:
             return None
         return volume_spec(context, head, volume, attachment, self._rebuilds, self._scrubs)
 
-    def _digest_of(
-        self, context: PlanningContext, head_id: NodeId, volume_id: VolumeId
-    ) -> int | None:
-        """Returns the digest of the volume's current spec for the head."""
-        head = context.records.nodes.get(head_id)
-        volume = context.records.volumes.get(volume_id)
-        on = None if volume is None else volume.attachment
-        if head is None or on is None or on.head != head_id:
-            return None
-        spec = self._volume_spec(context, head, volume_id)
+    def _digest_of(self, context: PlanningContext, head: NodeId, volume: VolumeId) -> int | None:
+        spec = self._volume_spec(context, head, volume)
         return None if spec is None else _digest(spec)
 
 

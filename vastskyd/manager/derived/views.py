@@ -335,7 +335,7 @@ def _is_wiping(context: PlanningContext, disk: Disk) -> bool:
 
 
 def _disk_view(context: PlanningContext, disk: Disk) -> DiskView:
-    info = manager_disk_info(context, disk)
+    info = manager_disk_info(context, disk, {})
     wiping = _is_wiping(context, disk)
     view = DiskView(
         id=disk.id,

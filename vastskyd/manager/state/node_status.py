@@ -22,6 +22,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.protocol.peer_requests import PatchReport
 from vastskyd.model.state.capabilities import UNREPORTED, Capability, missing_from
 from vastskyd.model.state.reported_state import (
     DiskStatus,
@@ -99,6 +100,15 @@ class NodeStatus(msgspec.Struct, frozen=True):
             if shared is None
             else shared.of_volumes(head.volumes),
         )
+
+    def completed_from(self, base: "NodeStatus", patch: PatchReport) -> "NodeStatus":
+        """Returns the status with the extents and volumes that the patch does not cover."""
+        extents, volumes = base.extents | self.extents, base.volumes | self.volumes
+        for extent in patch.extents - self.extents.keys():
+            extents.pop(extent, None)
+        for volume in patch.volumes - self.volumes.keys():
+            volumes.pop(volume, None)
+        return msgspec.structs.replace(self, extents=extents, volumes=volumes)
 
     def has(self, capability: Capability) -> bool:
         return capability not in self.lacks

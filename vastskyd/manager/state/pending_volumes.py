@@ -4,7 +4,7 @@ The duration of a pass then depends on the work to do, not on the number of volu
 may be too large, which costs time, but is never too small.
 """
 
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import chain, islice
 from typing import TypeVar
 
@@ -17,6 +17,7 @@ from vastskyd.manager.state.node_status import (
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.records import Cluster, Disk, Extent, Node, Volume
 from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.protocol.patches import changed_keys
 from vastskyd.model.record import Record
 from vastskyd.model.state.reported_state import ExtentCondition
 
@@ -145,7 +146,7 @@ class PendingVolumes:
         if any(s.report is not None and s.report.storage.candidates for s in (before, after)):
             self._unsent.nodes[node] = None
         has_all = before.fresh is after.fresh
-        changed = _changed(before.uses, after.uses) if has_all else after.uses
+        changed = changed_keys(before.uses, after.uses) if has_all else after.uses
         self.add(volume for volume, _ in changed)
         if not before.seen:
             self.add(sorted(records.indexes.used_on.get(node, ())))
@@ -153,10 +154,10 @@ class PendingVolumes:
             return
         if after.fresh and not before.fresh:
             self.add_unsent(_volumes_of(records, node))  # its legs are no longer expected
-        volumes = dict.fromkeys(_changed(before.volumes, after.volumes))
+        volumes = dict.fromkeys(changed_keys(before.volumes, after.volumes))
         # The desired state of a volume at rest does not depend on its head's report.
         self._unsent.volumes |= {volume: None for volume in volumes if volume in self._not_at_rest}
-        extents = (records.extents.get(e) for e in _changed(before.extents, after.extents))
+        extents = (records.extents.get(e) for e in changed_keys(before.extents, after.extents))
         on_disks = dict.fromkeys(extent.volume for extent in extents if extent is not None)
         self._unsent.volumes |= on_disks
         self.add(volumes | on_disks, [node])
@@ -307,8 +308,3 @@ def _take_first(items: dict[K, None], number: int) -> dict[K, None]:
     for item in taken:
         del items[item]
     return taken
-
-
-def _changed(before: Mapping[K, object], after: Mapping[K, object]) -> Iterator[K]:
-    yield from (key for key, status in after.items() if before.get(key) != status)
-    yield from (key for key in before if key not in after)

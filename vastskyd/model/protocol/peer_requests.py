@@ -28,6 +28,15 @@ class ApplyDesiredState(Record):
     desired: NodeDesiredState = msgspec.field(name="document")
 
 
+class PatchDesiredState(ApplyDesiredState):
+    """The changes since revision `base`. Of the extents and volumes, `desired` covers only those
+    listed here: it contains them, or else they are removed."""
+
+    base: int
+    extents: tuple[ExtentId, ...]
+    volumes: tuple[VolumeId, ...]
+
+
 class Probe(Record):
     """Manager to node: try to connect to `node`. Answer: ProbeResult."""
 
@@ -194,6 +203,14 @@ class SendReport(Record):
     report: NodeReportedState
 
 
+class PatchReport(SendReport):
+    """The changes since the report with the sequence number `base`, as in PatchDesiredState."""
+
+    base: int
+    extents: tuple[ExtentId, ...]
+    volumes: tuple[VolumeId, ...]
+
+
 class Join(UserRequest):
     """A host without a certificate asks to join with a token's secret. `csr_pem` is a PKCS#10
     request, whose subject is ignored. `host` is the full host name if `node` was derived from it;
@@ -242,6 +259,7 @@ class Renewed(Record):
 
 _NODE_METHODS: Methods = {
     "apply_document": (ApplyDesiredState, Done),
+    "patch_document": (PatchDesiredState, Done),
     "probe": (Probe, ProbeResult),
     "ping": (Ping, Done),
     "end_paths": (EndPaths, Done),
@@ -258,6 +276,7 @@ _NODE_METHODS: Methods = {
 }
 _REPORT_METHODS: Methods = {
     "send_report": (SendReport, Done),
+    "patch_report": (PatchReport, Done),
     "renew_certificate": (RenewCertificate, Renewed),
 }
 _JOIN_METHODS: Methods = {"join": (Join, Joined)}

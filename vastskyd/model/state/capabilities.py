@@ -232,6 +232,7 @@ class Capability(Enum):
         roles=(Role.MANAGER,),
         cluster=lambda cluster: cluster.sealing_key,
     )
+    PATCHES = Row("sending only the changes of a desired state", "0.5.0")
     SHARED_WRITE_BACK = Row("write-back for a shared volume", "0.5.0", roles=(Role.HEAD,))
     BACKUP_COMPARISON = Row("comparing a backup", "0.5.0", roles=(Role.HEAD,))
     STANDBY_VOLUMES = Row(

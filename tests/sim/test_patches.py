@@ -1,0 +1,102 @@
+"""Patches leave hosts and the manager with the same states as complete messages."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from tests.sim import season, shapes, storm
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.releases import run_older
+from tests.sim.full_pass import compared
+from tests.sim.sharing import TWO_HOSTS
+from vastskyd.manager.derived import desired_state_builder
+from vastskyd.manager.service import Manager
+from vastskyd.model.api import requests
+from vastskyd.model.errors import UnreachableError
+from vastskyd.model.protocol.peer_requests import PatchDesiredState, PatchReport
+from vastskyd.model.units import GIB, MIB
+from vastskyd.node import agent
+from vastskyd.node.cluster_node import ClusterNode
+
+
+@pytest.fixture(autouse=True)
+def _always_patch(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(desired_state_builder, "_PATCHES_FROM", 0)
+
+
+def run(body: Any) -> None:
+    with compared():
+        shapes.simulate(body, lambda: SimCluster(1, TWO_HOSTS, disk_bytes=GIB))
+
+
+def intercept(monkeypatch: pytest.MonkeyPatch, kind: Any, fault: str = "") -> list[Any]:
+    """Returns the requests of that kind to and from h1. The first with extents has the fault."""
+    route, seen = ClusterNode._route, []
+
+    async def faulty(member: ClusterNode, peer: Any, request: Any) -> Any:
+        if "h1" in (peer, member.identity.node) and isinstance(request, kind) and request.extents:
+            seen.append(request)
+            if len(seen) == 1 and fault == "ignored":
+                return requests.Done()
+            if len(seen) == 1 and fault == "unanswered":
+                await route(member, peer, request)
+                raise UnreachableError("no answer")
+        return await route(member, peer, request)
+
+    monkeypatch.setattr(ClusterNode, "_route", faulty)
+    return seen
+
+
+@pytest.mark.parametrize("fault", ["ignored", "unanswered"])
+@pytest.mark.parametrize("kind", [PatchDesiredState, PatchReport])
+def test_lost_patch_is_made_up_for(monkeypatch: pytest.MonkeyPatch, kind: Any, fault: str) -> None:
+    seen = intercept(monkeypatch, kind, fault)
+
+    async def body(cluster: SimCluster) -> None:
+        seen.append(None)  # no fault yet
+        await cluster.create("old", 8 * MIB)
+        seen.clear()
+        async with asyncio.timeout(15):  # before the periodic report
+            await cluster.ask(requests.DeleteVolume(volume="old"))
+            await cluster.until("a patch is lost", 5, lambda: bool(seen))
+            await cluster.create("v", 8 * MIB)
+            await cluster.attach("v", "h1")
+            await cluster.do(requests.DetachVolume(volume="v"))
+            await cluster.ask(requests.DeleteVolume(volume="v"))
+            await cluster.until("no extent is left", 15, lambda: not cluster.state().extents)
+        assert len(seen) > 1
+
+    run(body)
+
+
+def test_older_host_gets_no_patch(monkeypatch: pytest.MonkeyPatch) -> None:
+    run_older(monkeypatch, ["h1"], "0.4.0")
+    seen = intercept(monkeypatch, PatchDesiredState | PatchReport)
+    run(lambda cluster: cluster.create("v", 8 * MIB))
+    assert not seen
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(11, 14))
+def test_patches_match_under_random_faults(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    take, patch_of, whole, matches = Manager._take_report, agent.report_patch, {}, set()
+
+    def remembered(old: Any, new: Any) -> PatchReport:
+        whole[new.life, new.sequence] = new
+        return patch_of(old, new)
+
+    def checked(manager: Manager, node: Any, request: Any) -> None:
+        take(manager, node, request)
+        if report := whole.pop(manager._last_reports.get(node), None):
+            status = manager._node_status[node]
+            matches.add(status == status.with_report(report, manager._shared))
+
+    monkeypatch.setattr(agent, "report_patch", remembered)
+    monkeypatch.setattr(Manager, "_take_report", checked)
+    with compared():
+        storm.run(seed, None)
+        for mode in season.Mode:
+            whole.clear()
+            season.run(seed, mode, 0.5)
+    assert matches == {True}
