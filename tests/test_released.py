@@ -254,7 +254,8 @@ async def test_etcd(version: str, state: Path, tmp_path: Path) -> None:
         gateway.call("kv/txn", {"success": puts}, 60)
         with closing(EtcdRecords(NodeId("n2"), gateway, tmp_path / "absent.db")) as records:
             store = await records.open()
-            assert store.load() == database(state / "manager.db")
+            with closing(SqliteStore(state / "manager.db")) as local:
+                assert sorted(store.rows()) == sorted(local.rows())
             assert await records.claim() == "n1"
         # Managers of both releases must fence each other with the same key.
         assert dump_etcd(gateway).keys() == released.keys()

@@ -7,7 +7,7 @@ from vastskyd.manager.rebuild.parity import leg_count
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
-from vastskyd.model.protocol.host_inventory import SegmentInventory
+from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInventory
 from vastskyd.model.state.desired_state import LegLocation
 
 CURRENT = (LegState.IN_SYNC, LegState.JOINING)
@@ -91,3 +91,18 @@ def location_of(found: LocatedExtent) -> LegLocation:
 
 def is_wiping(found: LocatedExtent) -> bool:
     return found.record.state is ExtentRecordState.WIPING
+
+
+def reported_segment(
+    stack: StackInventory, index: int, locations: tuple[LegLocation, ...]
+) -> SegmentInventory:
+    """Returns the head's report of the segment.
+
+    During a layout change the head has two sets of legs; the set that the disks record is used.
+    """
+    found = next(
+        (s for s in stack.segments if s.index == index), SegmentInventory(index=index, in_sync=())
+    )
+    if any(location.extent in found.others for location in locations):
+        return msgspec.structs.replace(found, in_sync=found.others, others=())
+    return found

@@ -31,6 +31,7 @@ from vastskyd.manager.rebuild.attached_segments import (
     attached_legs,
     is_wiping,
     location_of,
+    reported_segment,
 )
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent
@@ -336,7 +337,7 @@ class _Rebuilding:
         # An exported extent may have been written to, even if its metadata does not say so yet.
         in_doubt = config.initialised or epoch > 0
         revision = config.set_revision
-        reported = None if stack is None else _reported(stack, index, locations)
+        reported = None if stack is None else reported_segment(stack, index, locations)
         if reported is not None and not reported.in_sync and not _was_used(stack, config):
             reported = None
         if reported is not None and not _is_broken(reported, config):
@@ -573,21 +574,6 @@ def _with_own_layouts(volume: Volume) -> Volume:
         for each in volume.segments
     )
     return msgspec.structs.replace(volume, segments=segments)
-
-
-def _reported(
-    stack: StackInventory, index: int, locations: tuple[LegLocation, ...]
-) -> SegmentInventory:
-    """Returns the head's report of the segment.
-
-    During a layout change the head has two sets of legs; the set that the disks record is used.
-    """
-    found = next(
-        (s for s in stack.segments if s.index == index), SegmentInventory(index=index, in_sync=())
-    )
-    if any(location.extent in found.others for location in locations):
-        return msgspec.structs.replace(found, in_sync=found.others, others=())
-    return found
 
 
 def _with_lengths(segments: tuple[Segment, ...], size_bytes: int) -> tuple[Segment, ...]:
