@@ -59,7 +59,7 @@ from vastskyd.model.state.desired_state import (
     SnapshotSpec,
     VolumeSpec,
 )
-from vastskyd.model.state.reported_state import CandidateStatus, ExtentCondition
+from vastskyd.model.state.reported_state import CandidateStatus, ExtentCondition, ExtentStatus
 from vastskyd.model.units import SECTOR_BYTES, align_up
 
 VolumeNames = dict[DiskId, tuple[str, ...]]
@@ -456,16 +456,10 @@ def _leg_spec(
     own = node.id == head.id and source_volume(extent.disk) is None
     local = own and not _is_looped_back(context, volume, segment, leg, disk)
     transport = _NBD if own else leg.transport
-    ready = (
-        status is not None
-        and status.condition is _READY
-        and status.epoch == attachment.epoch
-        and (local or (status.exported_to, status.transport) == (head.id, transport))
-        and (
-            leg.state in (_IN_SYNC, _JOINING)
-            or leg.extent in admitted
-            or _may_be_needed(context, segment)
-        )
+    ready = _is_ready(status, attachment, None if local else (head.id, transport)) and (
+        leg.state in (_IN_SYNC, _JOINING)
+        or leg.extent in admitted
+        or _may_be_needed(context, segment)
     )
     if not node_status.seen and not local:
         ready = was_exported(attachment, leg)
@@ -496,6 +490,18 @@ def _leg_spec(
         suspect=_is_suspect(context, volume, attachment, segment, node.id),
         write_back=write_back and not volume.shared,
         shared_write_back=write_back and volume.shared,
+    )
+
+
+def _is_ready(
+    status: ExtentStatus | None, attachment: Attachment, export: tuple[NodeId, Transport] | None
+) -> bool:
+    """`export` is None for a leg that the head uses directly."""
+    return (
+        status is not None
+        and status.condition is _READY
+        and status.epoch == attachment.epoch
+        and (export is None or (status.exported_to, status.transport) == export)
     )
 
 
