@@ -74,7 +74,6 @@ class Plan(msgspec.Struct, frozen=True):
         )
 
     def explained(self, error: VastskyError) -> "Plan":
-        """Returns the plan with the error in its status."""
         if self.status is None:
             return self
         status = msgspec.structs.replace(
@@ -83,7 +82,6 @@ class Plan(msgspec.Struct, frozen=True):
         return Plan(self.actions, status)
 
     def with_snapshot_users(self, users: tuple[str, ...]) -> "Plan":
-        """Returns the plan with the users of a snapshot that should be detached."""
         if self.status is None or self.status.pool is None:
             return self
         pool = msgspec.structs.replace(self.status.pool, users=users)
@@ -220,7 +218,6 @@ def _with_failure(
 def _with_changes(
     status: VolumeStatus, targets: Mapping[int, Target], observed: ObservedDevices
 ) -> VolumeStatus:
-    """Returns the status with the status of the layout changes' target legs added."""
     if not targets:
         return status
     segments = tuple(

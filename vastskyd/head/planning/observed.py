@@ -101,7 +101,6 @@ class ObservedMirror(msgspec.Struct, frozen=True):
 
     @property
     def copying(self) -> bool:
-        """Whether a resync is still in progress."""
         return self.status.equal_bytes < self.status.size_bytes
 
     @property
@@ -183,7 +182,6 @@ class ObservedDevices:
         return self.arrays.get((volume, array_number(segment.index, segment.parity)))
 
     def array_with(self, leg: ObservedLeg) -> MdArray | None:
-        """Returns the md array of which the leg is a member."""
         return self._arrays_by_member.get(kernel_name(leg.device))
 
     def parity_arrays(self, volume: VolumeId) -> dict[int, MdArray]:
@@ -234,11 +232,9 @@ class ObservedDevices:
         return self._paths_by_extent.get(extent, ())
 
     def paths_of(self, leg: ObservedLeg) -> list[LegPath]:
-        """Returns the paths in the leg's multipath table."""
         return [self._paths_by_name[name] for name in leg.paths if name in self._paths_by_name]
 
     def members(self, array: MdArray) -> list[ObservedLeg]:
-        """Returns the legs that are members of the array."""
         legs = self._legs_by_name
         return [legs[name] for name in sorted(array.members) if name in legs]
 
@@ -247,7 +243,6 @@ class ObservedDevices:
         return not self._alive.isdisjoint(set(leg.paths) - leg.failed)
 
     def is_local(self, leg: ObservedLeg) -> bool:
-        """Returns whether the leg is on a disk of this host."""
         return any(path.name.network < 0 for path in self.paths_of(leg))
 
     def is_cached(self, leg: ObservedLeg) -> bool:
@@ -255,7 +250,6 @@ class ObservedDevices:
         return any(path.name.is_cached for path in self.paths_of(leg))
 
     def transport(self, leg: ObservedLeg) -> Transport:
-        """Returns how the leg is connected."""
         return next((path.transport for path in self.paths_of(leg)), Transport.NBD)
 
     # Indexes: planning looks up each leg, and a large volume has hundreds.
@@ -324,7 +318,6 @@ def needed_members(array: MdArray) -> int:
 
 
 def member_state(array: MdArray, leg: ObservedLeg) -> MemberState | None:
-    """Returns the leg's state in md, or None if it is not a member."""
     return array.members.get(kernel_name(leg.device))
 
 
@@ -381,7 +374,6 @@ class ObservedSegment(msgspec.Struct, frozen=True):
 def with_transport(
     status: LegStatus, leg: ObservedLeg | None, observed: ObservedDevices
 ) -> LegStatus:
-    """Returns the status with the leg's transport in it."""
     transport = Transport.NBD if leg is None else observed.transport(leg)
     if transport is status.transport:
         return status

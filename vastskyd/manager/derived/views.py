@@ -327,7 +327,6 @@ def _candidate_view(context: PlanningContext, node: NodeId, candidate: Candidate
 
 
 def _is_wiping(context: PlanningContext, disk: Disk) -> bool:
-    """Returns whether released extents are being wiped there."""
     in_work = context.records.indexes.in_work.intersection(
         context.records.indexes.on_disk.get(disk.id, ())
     )

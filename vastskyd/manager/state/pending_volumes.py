@@ -127,7 +127,6 @@ class PendingVolumes:
         self._unsent.everything = True
 
     def add(self, volumes: Iterable[VolumeId], nodes: Iterable[NodeId] = ()) -> None:
-        """Marks volumes and nodes as changed."""
         if not self.news.everything:
             self.news.volumes.update(dict.fromkeys(volumes))
             self.news.nodes.update(nodes)
@@ -303,7 +302,6 @@ def _volumes_of(records: ClusterState, node: NodeId) -> Iterator[VolumeId]:
 
 
 def _take_first(items: dict[K, None], number: int) -> dict[K, None]:
-    """Removes that many items and returns them."""
     taken = dict.fromkeys(islice(items, number))
     for item in taken:
         del items[item]

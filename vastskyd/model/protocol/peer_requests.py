@@ -110,8 +110,6 @@ class DescribeDisk(Record):
 
 
 class DiskDescribed(Record):
-    """A disk's metadata, as read from the disk."""
-
     description: DiskDescription
 
 
