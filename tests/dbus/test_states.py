@@ -8,7 +8,7 @@ import pytest
 from tools.docgen.record_docs import docs_of
 from vastskyd.manager.derived.health import Health
 from vastskyd.model.api.views import DiskView, LegView, LocalVolume, VolumeView
-from vastskyd.model.cluster.records import DiskState
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.record import Record
 from vastskyd.model.state.reported_state import DiskCondition, LegCondition, VolumeCondition
 from vastskyd.node import local_view

@@ -13,13 +13,10 @@ from vastskyd.manager.rules.legs.redundancy import _allowed_by_disks
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.records import (
     Cluster,
-    Disk,
-    DiskState,
     Encryption,
-    Extent,
-    ExtentState,
     Layout,
     Leg,
     LegState,

@@ -30,14 +30,8 @@ from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
-from vastskyd.model.cluster.records import (
-    AttachmentState,
-    DiskState,
-    Leg,
-    LegState,
-    Node,
-    Role,
-)
+from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.records import AttachmentState, Leg, LegState, Node, Role
 from vastskyd.model.ids import DiskId, NodeId
 
 FENCING, ATTACHING = AttachmentState.FENCING, AttachmentState.ATTACHING

@@ -20,14 +20,12 @@ from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
 from vastskyd.manager.state.space.marks import moving_segments, targets_of
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
     Cluster,
-    Disk,
-    DiskState,
-    ExtentState,
     FailureDomain,
     Layout,
     Leg,

@@ -46,12 +46,11 @@ from vastskyd.manager.rules.attachment.detached_repair import (
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.model.cluster.disks import SERVING, DiskState
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import (
-    SERVING,
     Attachment,
     AttachmentState,
-    DiskState,
     Layout,
     LegState,
     Node,

@@ -11,8 +11,9 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
 from vastskyd.model.api.requests import CreateToken
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST as FIRST
-from vastskyd.model.cluster.records import Cluster, Disk, DiskState, Node, Role
+from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import ConflictError, DeniedError, ExistsError, InvalidError
 from vastskyd.model.host_names import node_name, whole_node_name
 from vastskyd.model.ids import ClusterId, DiskId, NodeId

@@ -21,8 +21,9 @@ from vastskyd.manager.rules.legs.redundancy import follow_head, is_lost
 from vastskyd.manager.rules.reconcile import next_timeout_s, reconcile
 from vastskyd.manager.state.context import SILENT_S, PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity
-from vastskyd.model.cluster.records import DiskState, Layout, LegState
+from vastskyd.model.cluster.records import Layout, LegState
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.quorum import recovery_quorum
 from vastskyd.model.state.reported_state import LegCondition

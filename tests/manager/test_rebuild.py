@@ -25,14 +25,8 @@ from tests.manager.rebuild_fixtures import (
 )
 from vastskyd.manager.rebuild.volumes import Rebuilt
 from vastskyd.manager.rules.legs.redundancy import replace_lost_legs
-from vastskyd.model.cluster.records import (
-    DiskState,
-    ExtentState,
-    Layout,
-    LegState,
-    Role,
-    VolumeState,
-)
+from vastskyd.model.cluster.disks import DiskState, ExtentState
+from vastskyd.model.cluster.records import Layout, LegState, Role, VolumeState
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecordState
 from vastskyd.model.protocol.host_inventory import (

@@ -24,13 +24,9 @@ from tests.manager.reconcile_fixtures import (
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
 from vastskyd.manager.state.node_status import NodeStatuses
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import (
-    HEAD_HAS_VOLUME,
-    AttachmentState,
-    DiskState,
-    LegState,
-)
+from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, AttachmentState, LegState
 from vastskyd.model.errors import DamagedError
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.state.desired_state import ExtentPresence

@@ -11,8 +11,9 @@ from vastskyd.manager.rules.hosts.disk_discovery import forget_retired, why_not_
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.manager_records import Retired
-from vastskyd.model.cluster.records import Cluster, Disk, DiskState, Node, Role
+from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.ids import ClusterId, DiskId, NodeId
 from vastskyd.model.state.reported_state import (
     CandidateStatus,

@@ -14,7 +14,8 @@ from vastskyd.manager.derived.views import list_disks, show_status
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.api.requests import ListDisks, ShowStatus
-from vastskyd.model.cluster.records import ExtentState, LegState
+from vastskyd.model.cluster.disks import ExtentState
+from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import DiskId, ExtentId
 from vastskyd.model.units import MIB
 

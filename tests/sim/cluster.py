@@ -19,13 +19,13 @@ from tests.sim.snapshots import Snapshots
 from vastskyd.manager.state.access import needs_trust
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.keys import id_of_key, make_key
 from vastskyd.model.cluster.records import (
     AttachmentState,
     CacheMode,
     Encryption,
-    Extent,
     FailureDomain,
     Layout,
     Role,

@@ -23,8 +23,9 @@ from tests.sim.parity_invariants import watch_parity
 from tests.sim.snapshots import Contents
 from vastskyd.manager.state.cluster_state import ClusterState, read
 from vastskyd.manager.state.leg_status import required_segments
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.records import AttachmentState, DiskState, LegState, Segment, Volume
+from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock

@@ -28,14 +28,8 @@ from tests.sim.storm import GRAINS, ParityStorm, carry_out, next_request
 from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import (
-    Disk,
-    DiskState,
-    Encryption,
-    FailureDomain,
-    Layout,
-    Volume,
-)
+from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.records import Encryption, FailureDomain, Layout, Volume
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB

@@ -5,16 +5,9 @@ from collections import Counter
 
 from tests.sim.cluster import SimCluster, data_grain, extents_on
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.disks import DiskState, ExtentState
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import (
-    AttachmentState,
-    DiskState,
-    ExtentState,
-    Layout,
-    LegState,
-    Segment,
-    Volume,
-)
+from vastskyd.model.cluster.records import AttachmentState, Layout, LegState, Segment, Volume
 from vastskyd.model.device_names import VolumeDeviceName
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.quorum import recovery_quorum

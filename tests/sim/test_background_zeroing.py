@@ -8,7 +8,8 @@ import msgspec
 import pytest
 
 from tests.sim.fixtures.storage_host import CLUSTER, DISK, PATH, RECOVERY, spec
-from vastskyd.model.cluster.records import DiskState, LegState, Role
+from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.records import LegState, Role
 from vastskyd.model.ids import DiskId, ExtentId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, ZEROED_MAX, DiskDescription
 from vastskyd.model.ondisk.disk_metadata_codec import encode

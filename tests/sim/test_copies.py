@@ -9,8 +9,9 @@ from tests.sim.fixtures.legs import made_of, released
 from tests.sim.fixtures.volumes import at_the_end, attached, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.disks import ExtentState
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import ExtentState, Layout
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import InvalidError, NoSpaceError
 from vastskyd.model.ids import JobId
 from vastskyd.model.units import MIB

@@ -11,8 +11,8 @@ from tests.sim.fixtures.volumes import at_the_end, attached, legs_on, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import Job, JobState
-from vastskyd.model.cluster.records import DiskState
 from vastskyd.model.errors import BusyError, CancelledError, ExistsError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB

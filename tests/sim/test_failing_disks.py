@@ -28,7 +28,7 @@ from tests.sim.fixtures.volumes import SMALL, Recorder, at_the_end, attached, le
 from tests.sim.survey import Watch
 from tests.tiers import Select, long_except, sweep
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import DiskState
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.smart import SmartHealth, SmartLimits
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId

@@ -10,8 +10,8 @@ from tests.sim.fixtures.disks import media_of
 from tests.sim.fixtures.volumes import at_the_end, attached, health, legs_on, simulate
 from vastskyd.head.connections import retry_pause_s
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import DiskState
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB

@@ -11,8 +11,9 @@ from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.volumes import at_the_end, attached, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import DiskState, Layout
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError, DeviceError, ExistsError, NoSpaceError
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind

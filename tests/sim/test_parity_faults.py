@@ -25,8 +25,9 @@ from tests.sim.fixtures.parity_faults import (
 from tests.sim.parity import fill, hosts_of
 from tests.tiers import long_except
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import DiskState, Layout, LegState, Role
+from vastskyd.model.cluster.records import Layout, LegState, Role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB

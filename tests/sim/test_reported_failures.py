@@ -10,7 +10,7 @@ from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.fixtures.disks import is_empty, is_ok, media_of, says, spread_with_policy, state_of
 from tests.sim.fixtures.volumes import at_the_end, attached, legs_on, simulate
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import DiskState
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.simulator.kernel.disks import WELL

@@ -10,7 +10,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.disks import state_of
 from tests.sim.fixtures.volumes import attached, simulate
 from tests.xmlrpc.client_fixtures import Client, large, small
-from vastskyd.model.cluster.records import DiskState
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.ids import NodeId
 from vastskyd.xmlrpc.methods import METHODS, answer_call
 

@@ -18,14 +18,11 @@ from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
     Cluster,
-    Disk,
-    DiskState,
-    Extent,
-    ExtentState,
     Layout,
     Leg,
     LegState,

@@ -5,7 +5,8 @@ import msgspec
 from vastskyd.model.api.disk_view import candidate_view, disk_message, smart_view, with_zeroing
 from vastskyd.model.api.views import DiskView, LocalVolume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX
-from vastskyd.model.cluster.records import DiskState, LegState
+from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.disk_selection import kernel_path
 from vastskyd.model.ids import ExtentId, NodeId

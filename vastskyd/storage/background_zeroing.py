@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from vastskyd.model.cluster.records import DiskState
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import DiskId, ExtentId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecordState

@@ -11,9 +11,10 @@ from tests.sim.cluster import POLICY, Grain, SimCluster, Write
 from tests.sim.invariants import STALL_MAX_S, Invariants, managers
 from tests.sim.shapes import INSTANT, ROTATING, converged
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.disks import ExtentState
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Encryption, ExtentState, Layout, Transport
+from vastskyd.model.cluster.records import Encryption, Layout, Transport
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB, TIB
 

@@ -7,8 +7,9 @@ from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.new_ids import new_disk_id
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.api.requests import EnrolDisk, RetireDisk
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Disk, DiskState, Role
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.disk_selection import is_in_use
 from vastskyd.model.errors import ConflictError, ExistsError, NotFoundError, UnreachableError
 from vastskyd.model.state.reported_state import CandidateStatus

@@ -7,16 +7,9 @@ import msgspec
 from vastskyd.manager.state.cluster_state import Change, ClusterState
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
+from vastskyd.model.cluster.disks import Disk, Extent, ExtentState
 from vastskyd.model.cluster.manager_records import Candidate, Retired
-from vastskyd.model.cluster.records import (
-    AttachmentState,
-    Cluster,
-    Disk,
-    Extent,
-    ExtentState,
-    Node,
-    Volume,
-)
+from vastskyd.model.cluster.records import AttachmentState, Cluster, Node, Volume
 from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Record

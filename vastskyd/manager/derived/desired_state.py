@@ -15,6 +15,7 @@ from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, pool_segments, previous_versions
 from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
+from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.network import ISCSI_PORT, NVME_PORT
 from vastskyd.model.cluster.parity import is_journal
@@ -22,10 +23,6 @@ from vastskyd.model.cluster.pools import CloneSource, Snapshot
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
-    Disk,
-    DiskState,
-    Extent,
-    ExtentState,
     LayoutChange,
     Leg,
     LegState,

@@ -23,8 +23,9 @@ from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
 from vastskyd.manager.rules.legs.scrub import admitted_scrubs
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pending_volumes import Unsent
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.identity import ManagerHost
-from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, DiskState, Node
+from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Node
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState, PatchDesiredState
 from vastskyd.model.state.backup_state import BackupsDesiredState

@@ -9,8 +9,9 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments
 from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.manager.state.space.placement import PlacedSegment
+from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import SERVING, Segment, Volume
+from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.reported_state import LegCondition
 

@@ -23,17 +23,9 @@ from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.leg_placement import replacement_shortage
 from vastskyd.manager.state.space.pool_growth import stall_note
 from vastskyd.manager.state.uses import stalled_users
+from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.pools import PoolCondition
-from vastskyd.model.cluster.records import (
-    SERVING,
-    AttachmentState,
-    Disk,
-    DiskState,
-    FailureDomain,
-    LegState,
-    Segment,
-    Volume,
-)
+from vastskyd.model.cluster.records import AttachmentState, FailureDomain, LegState, Segment, Volume
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.quorum import has_all_writes, stale_leg_advice
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, VolumeCondition

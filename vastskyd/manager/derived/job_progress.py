@@ -22,16 +22,10 @@ from vastskyd.manager.state.extension import Progress
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
 from vastskyd.manager.state.space.marks import new_legs, targets_of
+from vastskyd.model.cluster.disks import Extent, ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.pools import snapshot_obstacle
-from vastskyd.model.cluster.records import (
-    AttachmentState,
-    Extent,
-    ExtentState,
-    LegState,
-    Segment,
-    Volume,
-)
+from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import recovery_set
 from vastskyd.model.state.reported_state import ExtentCondition, LegCondition

@@ -25,8 +25,9 @@ from vastskyd.manager.derived.versions import version_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import missing_space, pool_report
 from vastskyd.manager.state.space.geometry import full_copies
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.records import Disk, DiskState, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import JobId, VolumeId
 from vastskyd.model.metrics import (
     DATABASE_PROBLEM,

@@ -12,9 +12,10 @@ from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api.requests import PlanRebalance
 from vastskyd.model.api.views import RebalancePlan
+from vastskyd.model.cluster.disks import Disk
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import uses_parity
-from vastskyd.model.cluster.records import Disk, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.times import format_duration
 from vastskyd.model.units import format_size
 

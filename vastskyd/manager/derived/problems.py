@@ -26,16 +26,9 @@ from vastskyd.manager.state.services import mount_problem, service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.model.api.views import Problem, SubjectType
+from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.keys import load_hint
-from vastskyd.model.cluster.records import (
-    SERVING,
-    Disk,
-    DiskState,
-    FailureDomain,
-    Node,
-    Severity,
-    Volume,
-)
+from vastskyd.model.cluster.records import FailureDomain, Node, Severity, Volume
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
 from vastskyd.model.times import format_duration
 

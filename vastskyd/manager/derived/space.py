@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.records import SERVING
+from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 

@@ -71,15 +71,10 @@ from vastskyd.model.api.views import (
     Placement,
     VolumeHealths,
 )
+from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import (
-    Disk,
-    DiskState,
-    ExtentState,
-    Node,
-    Severity,
-)
+from vastskyd.model.cluster.records import Node, Severity
 from vastskyd.model.disk_selection import kernel_path
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import JobId, NodeId

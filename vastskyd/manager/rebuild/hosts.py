@@ -8,17 +8,10 @@ from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.manager_records import Access, Generation
 from vastskyd.model.cluster.network import free_export_port
-from vastskyd.model.cluster.records import (
-    Cluster,
-    Disk,
-    DiskState,
-    Encryption,
-    FailureDomain,
-    Node,
-    Role,
-)
+from vastskyd.model.cluster.records import Cluster, Encryption, FailureDomain, Node, Role
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.protocol.host_inventory import InventoriedHost
 from vastskyd.model.revisions import generation_after_rebuild

@@ -7,8 +7,9 @@ import msgspec
 from vastskyd.manager.rebuild.attached_segments import CURRENT
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.model.cluster.disks import DiskState, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import DiskState, ExtentState, Leg, LegState, Segment
+from vastskyd.model.cluster.records import Leg, LegState, Segment
 from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, VolumeId
 
 

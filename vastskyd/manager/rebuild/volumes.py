@@ -48,15 +48,13 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.model.clone_sources import source_volume
+from vastskyd.model.cluster.disks import DiskState, Extent, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
-    DiskState,
-    Extent,
-    ExtentState,
     Leg,
     Role,
     Segment,

@@ -12,14 +12,12 @@ from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
 from vastskyd.manager.state.space.disk_classes import is_outside_class
 from vastskyd.manager.state.uses import is_working
+from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
-    Disk,
-    DiskState,
-    ExtentState,
     LegState,
     Segment,
     Volume,

@@ -6,8 +6,9 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, absence_limit_s, awaited_hosts
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.model.cluster.disks import SERVING, DiskState
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import SERVING, DiskState, Node
+from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import ExtentId, NodeId
 

@@ -15,6 +15,7 @@ from vastskyd.manager.state.indexes import Indexes
 from vastskyd.manager.state.layered_table import LayeredTable
 from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import BackupTarget, BackupTask
+from vastskyd.model.cluster.disks import Disk, DiskState, Extent
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import (
@@ -25,17 +26,7 @@ from vastskyd.model.cluster.manager_records import (
     Remembered,
     Retired,
 )
-from vastskyd.model.cluster.records import (
-    AttachmentState,
-    Cluster,
-    Disk,
-    DiskState,
-    Extent,
-    Leg,
-    Node,
-    Segment,
-    Volume,
-)
+from vastskyd.model.cluster.records import AttachmentState, Cluster, Leg, Node, Segment, Volume
 from vastskyd.model.cluster.transitions import check_transition
 from vastskyd.model.cluster.volume_settings import with_settings_revision
 from vastskyd.model.device_names import volume_device

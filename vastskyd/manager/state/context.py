@@ -18,17 +18,13 @@ from vastskyd.manager.state.space.placement import (
     PlacementPolicy,
 )
 from vastskyd.model.clone_sources import source_volume
+from vastskyd.model.cluster.disks import EVACUATING, Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
-    EVACUATING,
-    Disk,
-    DiskState,
-    Extent,
-    ExtentState,
     FailureDomain,
     Layout,
     Leg,

@@ -6,7 +6,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from vastskyd.model.cluster.records import Disk, Extent, Volume
+from vastskyd.model.cluster.disks import Disk, Extent
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 from vastskyd.model.record import Record

@@ -7,8 +7,9 @@ from copy import copy
 from typing import TypeVar
 
 from vastskyd.manager.state.layered_table import LayeredTable
+from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.labels import selectors
-from vastskyd.model.cluster.records import Disk, DiskState, Extent, ExtentState, Layout, Volume
+from vastskyd.model.cluster.records import Layout, Volume
 from vastskyd.model.id_numbers import number_of
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Record

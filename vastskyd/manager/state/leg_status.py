@@ -4,8 +4,9 @@ from collections.abc import Iterable
 
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import SERVING, Attachment, AttachmentState, Segment, Volume
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import spare_legs

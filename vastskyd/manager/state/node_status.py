@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
+from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
-    Extent,
     Leg,
     LegState,
     Role,

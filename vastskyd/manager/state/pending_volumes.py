@@ -15,7 +15,8 @@ from vastskyd.manager.state.node_status import (
     is_in_full_use,
 )
 from vastskyd.model.cluster.backups import BackupTask
-from vastskyd.model.cluster.records import Cluster, Disk, Extent, Node, Volume
+from vastskyd.model.cluster.disks import Disk, Extent
+from vastskyd.model.cluster.records import Cluster, Node, Volume
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.protocol.patches import changed_keys
 from vastskyd.model.record import Record

@@ -3,7 +3,7 @@
 import msgspec
 
 from vastskyd.model.api.views import DiskView, SmartView
-from vastskyd.model.cluster.records import SERVING
+from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.smart import SmartReading
 from vastskyd.model.disk_selection import kernel_path
 from vastskyd.model.ids import DiskId, NodeId

@@ -2,8 +2,9 @@
 
 from enum import StrEnum
 
+from vastskyd.model.cluster.disks import DiskState, ExtentState
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import AttachmentState, DiskState, ExtentState, LegState
+from vastskyd.model.cluster.records import AttachmentState, LegState
 from vastskyd.model.errors import FailedError
 
 _TABLES: dict[type[StrEnum], dict[StrEnum, frozenset[StrEnum]]] = {

@@ -9,13 +9,13 @@ from typing import ClassVar
 
 import msgspec
 
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, Pool, PoolStep
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
-    DiskState,
     Encryption,
     Layout,
     LegState,

@@ -38,11 +38,11 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices, knows_refusals
+from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
-    SERVING,
     Attachment,
     AttachmentState,
     Leg,

@@ -7,9 +7,10 @@ import msgspec
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.new_ids import new_disk_id
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.manager_records import Candidate, Retired
-from vastskyd.model.cluster.records import Disk, DiskState, Severity
+from vastskyd.model.cluster.records import Severity
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import CandidateStatus, DiskClaim, DiskCondition

@@ -3,7 +3,8 @@
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.model.cluster.records import SERVING, Disk, DiskState, Severity
+from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
+from vastskyd.model.cluster.records import Severity
 from vastskyd.model.cluster.smart import (
     SmartHealth,
     SmartReading,

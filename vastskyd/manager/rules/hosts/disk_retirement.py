@@ -11,10 +11,11 @@ from vastskyd.manager.rules.hosts.disk_discovery import remember_retired
 from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
+from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import SERVING, Disk, DiskState, LegState, Segment, Severity
+from vastskyd.model.cluster.records import LegState, Segment, Severity
 from vastskyd.model.errors import BusyError, CancelledError, ConflictError, VastskyError
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.state.quorum import spare_legs

@@ -22,8 +22,9 @@ from vastskyd.manager.rules.legs.migration import legs_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
 from vastskyd.manager.state.uses import use_on
+from vastskyd.model.cluster.disks import Disk
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import AttachmentState, Disk, LegState, Node, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.times import format_duration

@@ -35,11 +35,11 @@ from vastskyd.manager.state.space.leg_placement import (
 from vastskyd.manager.state.space.placement import PlacedExtent, describe_legs
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.space.shortage import class_note
+from vastskyd.model.cluster.disks import ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.records import (
     AttachmentState,
-    ExtentState,
     FailureDomain,
     Layout,
     LayoutChange,

@@ -9,15 +9,8 @@ from functools import cached_property
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.marks import Targets, moving_segments, new_legs, targets_of
 from vastskyd.manager.state.space.placement import FreeSpace, Location
-from vastskyd.model.cluster.records import (
-    Disk,
-    DiskState,
-    ExtentState,
-    FailureDomain,
-    Leg,
-    Segment,
-    Volume,
-)
+from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
+from vastskyd.model.cluster.records import FailureDomain, Leg, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, NodeId
 from vastskyd.model.units import SECTOR_BYTES
 

@@ -33,9 +33,10 @@ from vastskyd.manager.state.space.leg_placement import (
 )
 from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacedExtent, separation
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
+from vastskyd.model.cluster.disks import Disk
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import Disk, FailureDomain, Leg, LegState, Segment, Volume
+from vastskyd.model.cluster.records import FailureDomain, Leg, LegState, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 
 

@@ -20,8 +20,9 @@ from vastskyd.manager.state.space.disk_classes import legs_outside_class
 from vastskyd.manager.state.space.leg_placement import can_hold
 from vastskyd.manager.state.space.marks import Targets, copied_legs, keeps_spread, take_each
 from vastskyd.manager.state.space.placement import Location
+from vastskyd.model.cluster.disks import Disk, Extent
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import Disk, Extent, Leg, Segment, Volume
+from vastskyd.model.cluster.records import Leg, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, NodeId
 
 GAP = 0.10

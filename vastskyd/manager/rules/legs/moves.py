@@ -28,12 +28,11 @@ from vastskyd.manager.state.space.marks import (
 )
 from vastskyd.manager.state.space.new_segments import with_journals
 from vastskyd.manager.state.space.placement import FreeSpace, PlacedExtent, PlacedSegment
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     AttachmentState,
-    Disk,
-    DiskState,
     Leg,
     LegState,
     Segment,

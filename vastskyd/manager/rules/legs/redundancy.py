@@ -20,19 +20,11 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.manager.state.space.placement import PlacedExtent
+from vastskyd.model.cluster.disks import DiskState, ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import (
-    HEAD_HAS_VOLUME,
-    DiskState,
-    ExtentState,
-    Leg,
-    LegState,
-    Segment,
-    Severity,
-    Volume,
-)
+from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Leg, LegState, Segment, Severity, Volume
 from vastskyd.model.errors import ConflictError, DeviceError
 from vastskyd.model.ids import DiskId, ExtentId, NodeId
 from vastskyd.model.segment_layout import leg_data_length

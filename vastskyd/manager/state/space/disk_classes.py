@@ -2,7 +2,8 @@
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.model.cluster.records import DiskState, Leg, Segment, Volume
+from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.records import Leg, Segment, Volume
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import class_name
 

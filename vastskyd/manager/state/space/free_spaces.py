@@ -7,7 +7,8 @@ import msgspec
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.space.placement import FreeSpace, Location
-from vastskyd.model.cluster.records import Disk, Node
+from vastskyd.model.cluster.disks import Disk
+from vastskyd.model.cluster.records import Node
 from vastskyd.model.ids import DiskId, ExtentId
 from vastskyd.model.ondisk.disk_metadata import EXTENTS_MAX
 from vastskyd.model.ranges import free_ranges

@@ -37,6 +37,7 @@ from vastskyd.manager.state.space.new_segments import Placed, segments_max, suit
 from vastskyd.manager.state.space.placement import FreeSpace, find_places
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.space.shortage import class_note
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
     PoolCondition,
@@ -46,7 +47,7 @@ from vastskyd.model.cluster.pools import (
     snapshot_obstacle,
     tree_bytes,
 )
-from vastskyd.model.cluster.records import DiskState, Layout, Leg, Volume
+from vastskyd.model.cluster.records import Layout, Leg, Volume
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import PoolReport

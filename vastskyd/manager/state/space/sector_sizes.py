@@ -10,7 +10,8 @@ from collections.abc import Iterable
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.placement import PlacedSegment
-from vastskyd.model.cluster.records import Disk, DiskState, Transport, Volume
+from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.records import Transport, Volume
 from vastskyd.model.units import SECTOR_BYTES
 
 

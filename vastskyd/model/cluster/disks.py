@@ -1,0 +1,97 @@
+"""Defines the manager's immutable records of disks and their extents."""
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import ClassVar
+
+from vastskyd.model.cluster.flushes import FlushProfile
+from vastskyd.model.cluster.smart import SmartHistory
+from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.record import SparseRecord
+
+
+class DiskState(StrEnum):
+    ENROLLING = "enrolling"  # its metadata is being written
+    ONLINE = "online"
+    FAILING = "failing"  # expected to fail soon: its legs are moved elsewhere
+    DRAINING = "draining"  # works; its legs are moved elsewhere, and then it is retired
+    MISSING = "missing"  # pulled, or not found; used again if it comes back
+    FAILED = "failed"  # its data is lost; legs are rebuilt elsewhere
+    UNSEEN = "unseen"  # known only from other disks, after a rebuild of the manager's database
+
+
+SERVING = frozenset({DiskState.ONLINE, DiskState.FAILING, DiskState.DRAINING})
+"""The states in which a disk's data can be used."""
+
+EVACUATING = frozenset({DiskState.FAILING, DiskState.DRAINING})
+"""The states in which a disk is being evacuated."""
+
+
+class Disk(SparseRecord):
+    """An enrolled disk."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "sector_bytes": 1,
+        "wipe": 1,
+        "automatic": 1,
+        "reported": 1,
+        "disk_class": 2,
+        "integrity": 3,
+        "flush": 3,
+    }
+
+    id: DiskId
+    node: NodeId
+    path: str
+    serial: str
+    size_bytes: int
+    area_start_bytes: int
+    """Where the space for extents begins."""
+    area_end_bytes: int
+    state: DiskState
+    reason: str = ""
+    clean: tuple[tuple[int, int], ...] = ()
+    """The ranges that are known to read as zeros, as sorted pairs of start and end."""
+    slow: bool = False
+    smart: SmartHistory | None = None
+    """None until the disk's SMART data was read."""
+    smart_ignored: bool = False
+    """An administrator enrolled the disk although SMART reported it as failing."""
+    drive: str = ""
+    """The path of the disk that holds this partition or loop device; empty for a whole disk, or if
+    unknown.
+    """
+    file: str = ""
+    """The backing file of a loop device."""
+    sector_bytes: int = 0
+    """The size of a logical sector; 0 if not known."""
+    wipe: bool = False
+    """During enrolment: the disk's contents may be destroyed."""
+    automatic: bool = False
+    """During enrolment: `auto_enroll` chose the disk, not a user."""
+    reported: str = ""
+    """The reason given by a user or a monitor who declared the disk failing; otherwise empty."""
+    disk_class: str = ""
+    """Empty until its host has proposed one, which older releases do not."""
+    integrity: bool = False
+    """Its sectors carry protection information or other metadata."""
+    flush: FlushProfile = FlushProfile()
+
+
+class ExtentState(StrEnum):
+    PREPARING = "preparing"  # its storage host has not confirmed it yet
+    READY = "ready"  # wiped, and recorded in the disk metadata
+    RELEASED = "released"  # its storage host wipes and removes it
+
+
+class Extent(SparseRecord):
+    """A range of a disk that is, or was, a leg of a segment."""
+
+    id: ExtentId
+    disk: DiskId
+    offset_bytes: int
+    length_bytes: int
+    volume: VolumeId
+    segment: int
+    state: ExtentState
+    wipe_first: bool
