@@ -27,6 +27,7 @@ from vastskyd.model.ondisk.disk_metadata import SLOT_MAGIC
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.node.kernel import HostKernel
 from vastskyd.ports.devicemapper import LinearTarget
+from vastskyd.transports.nbd import initiator
 
 MIB = 1024 * 1024
 VOLUME = VolumeId("0123456789abcdef01234567")
@@ -183,6 +184,31 @@ async def test_an_array_that_starts_during_its_event_is_left_alone(world: World)
         await assert_left_alone("/dev/md99")
     finally:
         await aside(f"rm {rule}; udevadm control --reload; mdadm --stop --scan; true")
+
+
+async def test_a_new_nbd_device_is_not_assembled_before_its_backend_is_known(world, monkeypatch):
+    """udev can read the backend before the kernel has set it, and the data afterwards. Another
+    program's device with a delayed first event looks the same to the rules."""
+    stack = Stack(world)
+    await stack.create(2, 2)
+    await world.kernel.md.stop(stack.array)
+    await world.kernel.dm.remove(stack.name(0).dm_name())
+    served = await world.serve(stack.paths[0])
+    await aside("udevadm settle && udevadm control --stop-exec-queue")
+    try:
+        with monkeypatch.context() as patch:
+            patch.setattr(initiator, "format_path", lambda _: "foreign")
+            patch.setattr(CallClient, "call", lambda _, act, *__: asyncio.to_thread(act))
+            device = await connect(world, served)
+    finally:
+        await aside("udevadm control --start-exec-queue")
+    try:
+        found = await properties(device)
+        assert os.listdir(f"/sys/block/{Path(device).name}/holders") == []
+        assert found["ID_FS_TYPE"] == "linux_raid_member", "the change event is still probed"
+    finally:
+        await aside("mdadm --stop --scan; true")
+        await world.kernel.initiator.disconnect(device)
 
 
 async def test_an_extent_of_a_dead_export_is_not_assembled_by_udev(world: World) -> None:
