@@ -5,7 +5,6 @@ Tests elsewhere get them with `pytest_plugins = ["tests.lab.fixtures"]` in the t
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -14,7 +13,7 @@ from typing import Protocol
 import pytest
 
 from tools.lab.disks import Disk
-from tools.lab.host import LabError, say
+from tools.lab.host import artifacts_dir
 from tools.lab.lab import ACTIVE, Lab
 from tools.lab.template import DEFAULT_MEMORY_MIB, ensure_template
 
@@ -75,11 +74,6 @@ def module_lab_factory(lab_template: None) -> Iterator[LabFactory]:
     yield from make_labs()
 
 
-def artifacts_dir() -> Path:
-    """Where the evidence of failed tests goes."""
-    return Path(os.environ.get("VASTSKY_LAB_ARTIFACTS", "build/lab-artifacts"))
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item,
@@ -92,10 +86,6 @@ def pytest_runtest_makereport(
         name = re.sub(r"[^A-Za-z0-9._-]+", "_", item.nodeid)[-120:]
         for number, lab in enumerate(list(ACTIVE)):
             target = artifacts_dir() / f"{name}-{report.when}" / f"lab{number}"
-            try:
-                lab.collect(target)
-            except (LabError, OSError) as error:
-                say(f"no evidence from {lab.name}: {error}")
-            else:
+            if lab.save_evidence(target):
                 report.sections.append(("lab", f"evidence: {target}"))
     return report

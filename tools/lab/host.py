@@ -68,6 +68,11 @@ def cache_dir() -> Path:
     return path
 
 
+def artifacts_dir() -> Path:
+    """Returns the folder for the journals of failed runs."""
+    return Path(os.environ.get("VASTSKY_LAB_ARTIFACTS", "build/lab-artifacts"))
+
+
 def labs_dir() -> Path:
     """The folder with one subfolder for each running lab."""
     path = Path(os.environ.get("VASTSKY_LAB_DIR", "/var/tmp/vastsky-lab"))

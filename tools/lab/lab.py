@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from .disks import Disk
 from .guest import Guest, Result
-from .host import LabError, labs_dir, read_json, say, write_json
+from .host import LabError, artifacts_dir, labs_dir, read_json, say, write_json
 from .installed import ensure_installed
 from .kernels import DEFAULT_KERNEL, UML
 from .network import Segments, namespace_name
@@ -90,7 +90,12 @@ class Lab:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        self.down()
+        try:
+            target = artifacts_dir() / self.name
+            if isinstance(error, Exception) and self.guests and self.save_evidence(target):
+                say(f"evidence: {target}")
+        finally:
+            self.down()
 
     def __getitem__(self, name: str) -> Guest:
         try:
@@ -216,6 +221,15 @@ class Lab:
                 (folder / name).write_text(text[-EVIDENCE_LIMIT:])
 
         self.each(collect_from)
+
+    def save_evidence(self, target: Path) -> bool:
+        """Like `collect`, but raises no error that would hide the failure being investigated."""
+        try:
+            self.collect(target)
+        except (LabError, OSError) as error:
+            say(f"no evidence from {self.name}: {error}")
+            return False
+        return True
 
     def down(self) -> None:
         """Kill all hosts and remove their files and networks."""
