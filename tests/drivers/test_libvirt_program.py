@@ -67,7 +67,7 @@ def test_documents_agree_with_the_code() -> None:
     page = " ".join((TOP / "docs/man/vastsky-libvirt-hook.1.md").read_text().split())
     assert f"waits up to {claims.CLAIM_TIMEOUT_S:g} s" in page
     assert f"Waits up to {claims.RELEASE_TIMEOUT_S:g} s" in page
-    assert f"unreachable for {claims.DEAD_AFTER_S:g} s" in page
+    assert f"unreachable for {claims.FOR_GUESTS.dead_after_s:g} s" in page
     assert f"valid for {migrations.NOTE_LIFE_S:g} s" in page
 
 

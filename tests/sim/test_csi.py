@@ -135,7 +135,7 @@ def test_only_a_dead_node_loses_its_volume(run: Run, capability: Any) -> None:
         await second("NodeUnstageVolume", volume_id="v", **STAGING)
         assert first.has_device("v")
         cluster.world.power_cut("h1")
-        async with asyncio.timeout(45):
+        async with asyncio.timeout(30):  # leaves 15 of the 45 s for real devices
             await second.stage("v", capability)
             assert await cluster.world.hosts["h2"].read("v", 1) == 7
 

@@ -83,7 +83,7 @@ def test_guest_migrates_back_and_forth_and_survives_a_power_cut(run: Run, shape:
         await guest.is_writing()
         cluster.world.power_cut("h1")
         start = asyncio.ensure_future(guest.start("h2"))
-        await cluster.until("the guest starts", claims.DEAD_AFTER_S + 20, start.done)
+        await cluster.until("the guest starts", claims.FOR_GUESTS.dead_after_s + 20, start.done)
         await start
         await guest.is_writing()
         cluster.power_on("h1")
@@ -167,7 +167,7 @@ def test_reported_failure_ends_the_wait(run: Run) -> None:
             return False
 
         await cluster.until("h1 is reported as lost", 60, is_reported)
-        async with asyncio.timeout(claims.DEAD_AFTER_S / 2):
+        async with asyncio.timeout(claims.FOR_GUESTS.dead_after_s / 2):
             await guest.start("h2")
 
     run(body)

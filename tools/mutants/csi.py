@@ -23,7 +23,7 @@ MUTANTS = (
         "csi-takes-a-staged-volume",
         "a second node takes a block volume that its pod has not opened yet",
         "vastskyd/drivers/csi/node.py",
-        ("take_idle=False", "take_idle=True"),
+        ("takeover=claims.FOR_CONTAINERS", "takeover=claims.FOR_GUESTS"),
         "tests/sim/test_csi.py::test_only_a_dead_node_loses_its_volume[exclusive]",
     ),
     mutant(

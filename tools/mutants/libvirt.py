@@ -19,7 +19,7 @@ MUTANTS = (
         "libvirt-fences-a-restarting-host",
         "a second start kills a guest whose host is unreachable for a moment",
         _CLAIMS,
-        ("found.unreachable_s < DEAD_AFTER_S and", "False and"),
+        ("found.unreachable_s < takeover.dead_after_s and", "False and"),
         f"{_TESTS}::test_restart_of_a_daemon_does_not_let_a_second_start_through[h1-shared]",
     ),
     mutant(
@@ -33,7 +33,7 @@ MUTANTS = (
         "libvirt-takes-any-idle-volume",
         "a start takes a volume that is not a guest disk from another host",
         _CLAIMS,
-        ("if not (view.for_guest and take_idle):", "if not take_idle:"),
+        ("if not (view.for_guest and takeover.if_idle):", "if not takeover.if_idle:"),
         f"{_TESTS}::test_other_volumes_are_not_taken",
     ),
     mutant(

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol, TypeVar
 
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -27,13 +27,24 @@ A = TypeVar("A", bound=Record)
 
 CLAIM_TIMEOUT_S: Final = 180.0
 RELEASE_TIMEOUT_S: Final = 30.0
-DEAD_AFTER_S: Final = 30.0
-"""How long a host must be unreachable before it loses a volume. A restart of its daemon, or of the
-manager, takes less, and must not let a second start kill a running guest."""
 _NOTICE_S = 15.0  # for how long a dead host may still be shown as online
 _POLL_S = 0.5
 _JOB_WAIT_S = 2.0
 _DETACHING = AttachmentState.DETACHING.value
+
+
+class Takeover(NamedTuple):
+    """When another host loses a volume."""
+
+    if_idle: bool
+    dead_after_s: float
+    """How long it must be unreachable. A restart of its daemon, or of the manager, takes less, and
+    must not let a second start kill a running guest."""
+
+
+FOR_GUESTS: Final = Takeover(if_idle=True, dead_after_s=30.0)
+# Detecting the failure, attaching and mounting must also fit into the promised 45 s.
+FOR_CONTAINERS: Final = Takeover(if_idle=False, dead_after_s=20.0)
 
 
 class Host(Protocol):
@@ -59,15 +70,15 @@ async def claim(
     *,
     migrating: bool = False,
     beside: bool = False,
-    take_idle: bool = True,
+    takeover: Takeover = FOR_GUESTS,
 ) -> None:
     """Attaches the volume to this host, and waits for its device.
 
     Other hosts keep it if its guest is `migrating` to this one, or if it is a shared volume and may
     be used `beside` them. Otherwise raises BusyError if one of them uses it, or, without
-    `take_idle`, has it attached.
+    `takeover.if_idle`, has it attached.
     """
-    attempt = partial(_claim, host, volume, migrating=migrating, beside=beside, take_idle=take_idle)
+    attempt = partial(_claim, host, volume, migrating=migrating, beside=beside, takeover=takeover)
     await _retry(attempt, _deadline(CLAIM_TIMEOUT_S), f"volume {volume} was not attached")
 
 
@@ -102,7 +113,7 @@ async def complete(host: Host, request: requests.JobRequest, failure: str) -> No
 
 
 async def _claim(
-    host: Host, volume: str, deadline_s: float, *, migrating: bool, beside: bool, take_idle: bool
+    host: Host, volume: str, deadline_s: float, *, migrating: bool, beside: bool, takeover: Takeover
 ) -> None:
     me, view = await _name(host), await _view(host, volume)
     if view.service is not None:
@@ -117,7 +128,7 @@ async def _claim(
         raise _NotYetError("it is detaching on this host")
     also = (migrating and bool(holders)) or (beside and view.shared)
     for node, state in () if also else holders.items():
-        await _take_from(host, view, node, state, deadline_s, take_idle=take_idle)
+        await _take_from(host, view, node, state, deadline_s, takeover)
     try:
         job = await _start(host, requests.AttachVolume(volume=view.id, head=me, also=also))
     except BusyError as error:  # it has changed hands since the view
@@ -137,20 +148,20 @@ def holders_of(view: views.VolumeView) -> dict[str, str]:
 
 
 async def _take_from(
-    host: Host, view: views.VolumeView, node: str, state: str, deadline_s: float, *, take_idle: bool
+    host: Host, view: views.VolumeView, node: str, state: str, deadline_s: float, takeover: Takeover
 ) -> None:
     """Returns when an attach may take the volume from the node. A host that has rebooted still has
     the disks of its guests, and a detach shows whether they are open."""
     found = await node_view(host, node)
     if found.state != "online":
-        if found.unreachable_s < DEAD_AFTER_S and not found.lost:
+        if found.unreachable_s < takeover.dead_after_s and not found.lost:
             raise _NotYetError(f"it is attached on {node}, which has just become unreachable")
         return
     if state == _DETACHING:
         raise _NotYetError(f"it is detaching on {node}")
-    if not take_idle and _deadline(CLAIM_TIMEOUT_S - _NOTICE_S) < deadline_s:
+    if not takeover.if_idle and _deadline(CLAIM_TIMEOUT_S - _NOTICE_S) < deadline_s:
         raise _NotYetError(f"it is attached on {node}")
-    if not (view.for_guest and take_idle):
+    if not (view.for_guest and takeover.if_idle):
         raise BusyError(
             f"volume {view.name} is attached on {node}",
             hint=f"if it is unused there, run `vastskyctl volume detach {view.name} --from {node}`",

@@ -135,7 +135,7 @@ class Controller:
         if "online" not in [(await claims.node_view(host, each)).state for each in holders]:
             label = requests.SetLabels(volume=volume.id, add=(_ABANDONED,), remove=())
             await host.ask(label, requests.Done)
-            await claims.claim(host, volume.id, take_idle=False)
+            await claims.claim(host, volume.id, takeover=claims.FOR_CONTAINERS)
         elif _ABANDONED not in volume.labels:
             return
         detach = requests.DetachVolume(volume=volume.id)

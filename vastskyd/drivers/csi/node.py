@@ -52,7 +52,9 @@ class Node:
         catalog.check_access(await self._catalog.volume(name), access)
         await self.release_after_boot()
         if not await self._is_mounted(name, path):
-            await claims.claim(self._host, name, beside=access.shared, take_idle=False)
+            await claims.claim(
+                self._host, name, beside=access.shared, takeover=claims.FOR_CONTAINERS
+            )
             if access.kind == BLOCK:
                 return
             kind = await self._format_if_new(name)
