@@ -4,6 +4,8 @@ kubeletDir: /var/lib/kubelet
 nodeSelector: {}
 # Instances of the controller. One is active at a time.
 replicas: 2
+# Whether the scheduler checks a new claim against the free space.
+storageCapacity: false
 
 storageClass:
   # Empty for no StorageClass.

@@ -2,7 +2,7 @@
   "provisioner" (list "--extra-create-metadata" "--default-fstype=ext4" "--worker-threads=16")
   "resizer" (list "--handle-volume-inuse-error=false") }}
 {{- if .Capabilities.APIVersions.Has "snapshot.storage.k8s.io/v1" }}
-{{- $_ := set $sidecars "snapshotter" list }}
+{{- $_ := set $sidecars "snapshotter" (list "--feature-gates=CSIVolumeGroupSnapshot=false") }}
 {{- end }}
 apiVersion: apps/v1
 kind: Deployment
@@ -36,6 +36,13 @@ spec:
             {{- range $options }}
             - {{ . }}
             {{- end }}
+          {{- if and $.Values.storageCapacity (eq $name "provisioner") }}
+            - --enable-capacity
+            - --capacity-ownerref-level=2  # the Deployment
+          env:
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+          {{- end }}
           volumeMounts:
             - {name: driver, mountPath: /run/vastsky-csi}
           {{- include "vastsky.sidecar" $ | nindent 10 }}

@@ -5,6 +5,7 @@ spec:
   attachRequired: false  # staging attaches, and fences a dead node
   podInfoOnMount: true  # I/O limits need the pod's UID
   fsGroupPolicy: File
+  storageCapacity: {{ .Values.storageCapacity }}
 {{- with .Values.storageClass }}
 {{- if .name }}
 ---
