@@ -1,11 +1,15 @@
-# Calls the plugin as Proxmox VE does, with a fake base class. Run by test_proxmox.py.
+# Calls the plugin as Proxmox VE does, in taint mode, with a fake base class. Run by test_proxmox.py.
 use v5.36;
 use IPC::Open3;
 use JSON::PP;
 use Symbol;
 use Test::More;
 
-my ($python, $calls) = @ARGV;
+sub trusted ($text) { return ($text =~ /(.*)/s)[0] }
+
+my ($python, $calls) = trusted($ARGV[0]);
+$ENV{PATH} = trusted((split /:/, $ENV{PATH})[0]) . ':/usr/bin'; # the simulator's programs
+delete @ENV{qw(IFS CDPATH ENV BASH_ENV)};
 $INC{$_} = 1 for qw(JSON.pm PVE/Tools.pm PVE/Storage/Plugin.pm);
 sub JSON::import { *{ qualify_to_ref('decode_json', scalar caller) } = \&decode_json }
 
@@ -45,7 +49,7 @@ $plugin->activate_volume('s', $scfg, $disk);
 my $me = show($disk)->{head};
 $plugin->deactivate_volume('s', $scfg, $disk);
 my ($other) = grep { $_->{id} ne $me && "@{$_->{roles}}" =~ /head/ }
-    decode_json(scalar qx(vastskyctl node list --json))->{nodes}->@*;
+    decode_json(trusted(scalar qx(vastskyctl node list --json)))->{nodes}->@*;
 qx(vastskyctl volume attach s-$disk $other->{id});
 {
     local $ENV{PVE_MIGRATED_FROM} = $other->{id};

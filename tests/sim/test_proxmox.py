@@ -1,0 +1,67 @@
+"""Tests the attachments of the Proxmox VE plugin when a node has lost power."""
+
+import asyncio
+
+import pytest
+
+from tests.sim import shapes
+from tests.sim.cluster import SimCluster
+from tests.sim.hypervisors import SimHost
+from tests.sim.sharing import HEADS, TWO_HOSTS
+from vastskyd.drivers.proxmox import handle
+from vastskyd.model.api import requests
+from vastskyd.model.errors import BusyError
+from vastskyd.model.units import GIB, MIB
+from vastskyd.simulator.cluster import Shape
+
+LIMIT_S = 50  # Proxmox's storage lock expires after 60 s
+
+
+async def call(cluster: SimCluster, host: str, operation: str, snapshot: str = "") -> None:
+    await asyncio.wait_for(handle(SimHost(cluster, host), operation, "v", snapshot), LIMIT_S)
+
+
+async def start_guest(cluster: SimCluster) -> None:
+    options = {"shared": True, "for_guest": True, "thin": True}
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=24 * MIB, **options))
+    await call(cluster, "h1", "claim")
+    cluster.world.hosts["h1"].mount("v", "guest")
+    assert await cluster.checker.write("h1", "v", 0)
+    await cluster.do(requests.CreateSnapshot(volume="v", name="a"))
+
+
+@pytest.mark.default_cases("guest")
+@pytest.mark.parametrize(
+    "activation", [("claim",), ("share",), ("share", "a")], ids=["guest", "template", "snapshot"]
+)
+def test_disk_of_a_dead_node_is_activated_on_another(activation: tuple[str, ...]) -> None:
+    async def main(cluster: SimCluster) -> None:
+        await start_guest(cluster)
+        with pytest.raises(BusyError, match="is in use"):
+            await call(cluster, "h2", "claim")
+        cluster.world.power_cut("h1")
+        await call(cluster, "h2", *activation)
+        assert await cluster.checker.read("h2", "v", 0)
+
+    shapes.simulate(main, lambda: SimCluster(1, TWO_HOSTS, disk_bytes=GIB))
+
+
+@pytest.mark.default_cases("source")
+@pytest.mark.parametrize(
+    ("shape", "dead"),
+    [(TWO_HOSTS, "h1"), (HEADS, "h1"), (HEADS, "h3")],
+    ids=["two-hosts", "source", "target"],
+)
+def test_disk_of_a_dead_node_is_deleted(shape: Shape, dead: str) -> None:
+    async def main(cluster: SimCluster) -> None:
+        await start_guest(cluster)
+        with pytest.raises(BusyError, match="is in use"):
+            await call(cluster, "h2", "vacate")
+        if "h3" in shape:
+            await call(cluster, "h3", "migrate")
+        cluster.world.hosts["h1"].unmount("v", "guest")
+        cluster.world.power_cut(dead)
+        await call(cluster, "h2", "vacate")
+        await SimHost(cluster, "h2").ask(requests.DeleteVolume(volume="v"), requests.JobStarted)
+
+    shapes.simulate(main, lambda: SimCluster(1, shape, disk_bytes=GIB))
