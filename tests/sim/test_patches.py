@@ -1,6 +1,5 @@
 """Patches leave hosts and the manager with the same states as complete messages."""
 
-import asyncio
 from typing import Any
 
 import pytest
@@ -30,16 +29,23 @@ def run(body: Any) -> None:
         shapes.simulate(body, lambda: SimCluster(1, TWO_HOSTS, disk_bytes=GIB))
 
 
+def deletes(patch: PatchDesiredState | PatchReport) -> bool:
+    if isinstance(patch, PatchReport):
+        return any(each.condition == "gone" for each in patch.report.storage.extents)
+    return any(each.presence == "release" for each in patch.desired.storage.extents)
+
+
 def intercept(monkeypatch: pytest.MonkeyPatch, kind: Any, fault: str = "") -> list[Any]:
-    """Returns the requests of that kind to and from h1. The first with extents has the fault."""
+    """Returns the requests of that kind to and from h1. The first deletion has the fault."""
     route, seen = ClusterNode._route, []
 
     async def faulty(member: ClusterNode, peer: Any, request: Any) -> Any:
-        if "h1" in (peer, member.identity.node) and isinstance(request, kind) and request.extents:
+        if "h1" in (peer, member.identity.node) and isinstance(request, kind):
+            is_first = deletes(request) and not any(map(deletes, seen))
             seen.append(request)
-            if len(seen) == 1 and fault == "ignored":
+            if is_first and fault == "ignored":
                 return requests.Done()
-            if len(seen) == 1 and fault == "unanswered":
+            if is_first and fault == "unanswered":
                 await route(member, peer, request)
                 raise UnreachableError("no answer")
         return await route(member, peer, request)
@@ -54,18 +60,13 @@ def test_lost_patch_is_made_up_for(monkeypatch: pytest.MonkeyPatch, kind: Any, f
     seen = intercept(monkeypatch, kind, fault)
 
     async def body(cluster: SimCluster) -> None:
-        seen.append(None)  # no fault yet
         await cluster.create("old", 8 * MIB)
-        seen.clear()
-        async with asyncio.timeout(15):  # before the periodic report
-            await cluster.ask(requests.DeleteVolume(volume="old"))
-            await cluster.until("a patch is lost", 5, lambda: bool(seen))
-            await cluster.create("v", 8 * MIB)
-            await cluster.attach("v", "h1")
-            await cluster.do(requests.DetachVolume(volume="v"))
-            await cluster.ask(requests.DeleteVolume(volume="v"))
-            await cluster.until("no extent is left", 15, lambda: not cluster.state().extents)
-        assert len(seen) > 1
+        await cluster.ask(requests.DeleteVolume(volume="old"))
+        await cluster.until("a patch is lost", 5, lambda: any(map(deletes, seen)))
+        await cluster.create("v", 8 * MIB)
+        # The periodic report would come later.
+        await cluster.until("only v has extents", 10, lambda: len(cluster.state().extents) == 2)
+        await cluster.attach("v", "h1")
 
     run(body)
 
