@@ -9,6 +9,7 @@ import pytest
 from tests.backups.volume import Volume, digest
 from vastskyd.backups import pieces, update
 from vastskyd.backups.job import BackupJob
+from vastskyd.backups.restic import Repository
 from vastskyd.backups.target import Target
 from vastskyd.model.cluster.backups import BackedUpVolume, Operation, Work
 from vastskyd.model.state.backup_state import RunInput, RunStatus
@@ -37,7 +38,8 @@ class Standby:
         return BackupJob(self.directory, RunInput(work=work), target, Event(), self.directory).run()
 
     def update(self) -> RunStatus:
-        (latest,) = self.run(Operation.FIND, selector=f"{self.volume.id}@latest").backups
+        selector = f"{self.volume.id}@latest"
+        (latest,) = self.run(Operation.FIND, selector=selector, applied=self.applied).backups
         copy = shutil.copy(self.image, self.directory / (24 * "b"))
         os.truncate(copy, max(latest.size_bytes, copy.stat().st_size))
         own = BackedUpVolume(id=copy.name, name="s", size_bytes=latest.size_bytes)
@@ -75,6 +77,22 @@ def test_only_changed_pieces_are_transferred(volume, standby, monkeypatch):
     volume.roll_back(standby.first.content)
     assert standby.follow(smaller := volume.back_up()) == 18
     assert smaller.size_bytes < larger.size_bytes
+
+
+def test_an_update_starts_restic_three_times(volume, standby, monkeypatch):
+    commands, start = [], Repository.start
+
+    def counted(repository, command, *arguments, **options):
+        commands.append(command)
+        return start(repository, command, *arguments, **options)
+
+    monkeypatch.setattr(Repository, "start", counted)
+    for _ in ("fills the cache", "uses it"):
+        volume.write(20)
+        backup = volume.back_up()
+        commands.clear()
+        assert standby.follow(backup) == 4
+    assert commands == ["snapshots", "dump", "restore"]
 
 
 def test_a_reused_number_causes_a_full_transfer(volume, standby):

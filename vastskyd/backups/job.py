@@ -209,7 +209,7 @@ class BackupJob:
             self._set(message="")
 
     def _find(self) -> None:
-        backup = self._target.find(self._work.selector)
+        backup = self._target.find(self._work.selector, self._work.applied)
         volume = None if self._work.update else _described(self._target.describe(backup))
         self._set(backups=(_found(backup),), volume=volume)
 

@@ -26,7 +26,12 @@ from vastskyd.backups.listing import (
     list_backups,
     list_catalog,
 )
-from vastskyd.backups.manifest_cache import cache_manifest, cached_manifest
+from vastskyd.backups.manifest_cache import (
+    cache_manifest,
+    cache_update,
+    cached_manifest,
+    take_update,
+)
 from vastskyd.backups.pieces import (
     MANIFEST_MAX_BYTES,
     MANIFEST_NAME,
@@ -169,9 +174,10 @@ class Target:
             return listing.complete, [_unreadable(target, name, volume_id, error)]
         return listing.complete, []
 
-    def find(self, name: str) -> Backup:
+    def find(self, name: str, applied_id: str = "") -> Backup:
         """Returns the backup VOLUME@LABEL, or the newest of VOLUME, which is a name or an id.
-        Raises ConflictError if that applies to several volumes."""
+        Raises ConflictError if that applies to several volumes.
+        With `applied_id`, it prepares an `update` from that backup."""
         volume, _, label = name.removesuffix("@latest").partition("@")
         by_id = [CatalogEntry(volume_id=volume, name=volume, number=1)]
         entries = by_id if is_volume_id(volume) else self._entries()
@@ -195,6 +201,9 @@ class Target:
                 f"backup target {self._access.url} has no backup {name[:200]!r}",
                 hint="`vastskyctl backup list` shows the backups",
             )
+        applied = next((each for each in backups if each.id == applied_id), found[0])
+        if self._cache_dir and applied != found[0]:
+            cache_update(self._cache_dir, applied, found[0])
         return found[0]
 
     def describe(self, backup: Backup) -> VolumeInfo:
@@ -327,9 +336,10 @@ class Target:
 
     def update(self, name: str, applied_id: str, fd: int, progress: Progress) -> Backup:
         """Makes a thin device or file that holds the backup `applied_id` equal to VOLUME_ID@LABEL.
-        Versions are comparable only while both are listed, because numbers are reused."""
+        Versions are comparable only if both are listed together, because numbers are reused."""
         volume_id, _, label = name.partition("@")
-        listed = self.backups(volume_id)
+        found = take_update(self._cache_dir, applied_id, label) if self._cache_dir else []
+        listed = found or self.backups(volume_id)
         backup = next((each for each in listed if each.label == label), None) or self.find(name)
         if (size_bytes := os.lseek(fd, 0, os.SEEK_END)) < backup.size_bytes:
             raise ConflictError(f"the volume is smaller than backup {backup.name}")
