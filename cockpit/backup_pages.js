@@ -14,8 +14,10 @@ import { h } from "./dom.js";
 import { format, number, size, timeUntil, timestamp } from "./format.js";
 import { jobsCard } from "./job_list.js";
 import { BACKUP_JOBS, backupState } from "./labels.js";
+import { MAX_CHECKED } from "./refusals.js";
 import { intervalLabel } from "./snapshot_dialogs.js";
 import { sortedTable } from "./table.js";
+import { volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
@@ -49,8 +51,10 @@ const targetsCard = targets => card(_("Backup targets"),
         : h("p", null, _("Add a folder, an S3 bucket or an SFTP server to store backups, or to restore existing ones.")));
 
 const volumeActions = volume => [
-    button(_("Back up now"), withErrorReport(() => dialogs.create(volume))),
-    button(_("Add schedule"), withErrorReport(() => dialogs.schedule(volume))),
+    button(_("Back up now"), withErrorReport(() => dialogs.create(volume)),
+        { needs: volume?.backupTargets?.map(target => volumeRequest(volume, "Backup", "", [], { target })) }),
+    button(_("Add schedule"), withErrorReport(() => dialogs.schedule(volume)),
+        { needs: volume?.backupTargets?.map(target => volumeRequest(volume, "SetBackupSchedule", "d", [86400], { target })) }),
 ];
 
 const volumesCard = (volumes, options, next) => card(_("Volumes"), { key: "volumes", actions: volumeActions(null) },
@@ -64,7 +68,7 @@ export const backupsCard = volume => card(_("Backups"), { key: "backups", action
 const standbyState = ({ late, error }) =>
     late ? [_("Outdated"), "warning"] : error ? [_("Update failed"), "warning"] : [_("Up to date"), "good"];
 
-const STANDBY_COLUMNS = [
+const standbyColumns = checked => [
     { title: _("Volume"), sortBy: volume => volume.name, cell: volume => volumeLink(volume.name) },
     { title: _("Backup target"), cell: ({ origin }) => link(["backups", origin.target], { volume: origin.volume_id }, origin.target) },
     { title: _("State"), cell: ({ origin }) => h("div", null, badge(standbyState(origin)), origin.error && below(message(origin.error))) },
@@ -73,15 +77,17 @@ const STANDBY_COLUMNS = [
     {
         title: "",
         cell: volume => h("div", { class: "actions" },
-            rowButton(_("Update"), volume.name, () => dialogs.update(volume)),
-            rowButton(_("Promote"), volume.name, () => dialogs.promote(volume))),
+            rowButton(_("Update"), volume.name, () => dialogs.update(volume),
+                { needs: checked.includes(volume) && volumeRequest(volume, "UpdateStandby") }),
+            rowButton(_("Promote"), volume.name, () => dialogs.promote(volume),
+                { needs: checked.includes(volume) && volumeRequest(volume, "Promote") })),
     },
 ];
 
 export function standbysCard(volumes) {
     const rows = volumes.filter(volume => volume.origin?.backup);
     return rows.length > 0 && card(_("Standby volumes"), { key: "standbys" },
-        sortedTable({ label: _("Standby volumes"), columns: STANDBY_COLUMNS, rows, key: volume => volume.id }));
+        sortedTable({ label: _("Standby volumes"), columns: standbyColumns(rows.slice(0, MAX_CHECKED)), rows, key: volume => volume.id }));
 }
 
 function statusTable(volumes, showVolume) {

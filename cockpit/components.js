@@ -4,6 +4,7 @@ import { compact } from "./api.js";
 import { h } from "./dom.js";
 import { format, timeAgo, timestamp } from "./format.js";
 import { notifySuccess } from "./notifications.js";
+import { refusalOf } from "./refusals.js";
 
 const _ = cockpit.gettext;
 
@@ -34,8 +35,10 @@ export const volumeLink = name => link(["volumes", name], {}, name);
 /** Separates the items with commas. */
 export const commaList = items => items.map((item, index) => [index > 0 && ", ", item]);
 
-/** `kind` is "primary", "danger" or "link". A `blocker` disables the button, and says why. */
-export function button(text, onclick, { kind = "", label = null, blocker = null } = {}) {
+/** `kind` is "primary", "danger" or "link". A `blocker` disables the button, and says why. So does
+ * the refusal of `needs`: the least demanding request of its dialog, or a list of alternatives. */
+export function button(text, onclick, { kind = "", label = null, blocker = null, needs = null } = {}) {
+    blocker ||= needs && refusalOf(...[needs].flat());
     return h("button", {
         type: "button", class: kind, "aria-label": label, disabled: Boolean(blocker), title: blocker || null, onclick,
     }, text);

@@ -29,6 +29,9 @@ const RECHECK_BACKOFF = 5;
  *   submit(_, key)     replaces the call. `key` is the idempotency key. Returned content is shown
  */
 export function openDialog(spec) {
+    // A button can be clicked again while its dialog's data is being loaded.
+    if (document.querySelector("dialog[open] h2")?.textContent === spec.title)
+        return;
     dismissTransient();
     new Dialog(spec).open();
 }

@@ -12,7 +12,7 @@ import { eventsCard, loadRecentEvents } from "./events_page.js";
 import { diskName, format, latency, number, size } from "./format.js";
 import { diskState, smartHealth } from "./labels.js";
 import { rebalance, setDiskClass } from "./placement_dialogs.js";
-import { refusalOf } from "./refusals.js";
+import { MAX_CHECKED } from "./refusals.js";
 import { searchBar } from "./search.js";
 import { pageSortNote, sortedTable } from "./table.js";
 
@@ -21,7 +21,6 @@ const ngettext = cockpit.ngettext;
 
 const HEALTHY_STATES = ["online", "enrolling", "draining"];
 const MAX_VOLUME_NAMES = 3;
-const MAX_CHECKED_ROWS = 8;
 
 const warnings = disk => disk.smart?.warnings ?? [];
 const isCandidate = disk => disk.state === "candidate";
@@ -48,7 +47,7 @@ export function viewList({ disks, next }, options) {
 }
 
 export function diskTable(label, rows, { showHost }) {
-    const checked = rows.filter(disk => disk.id && !isHealthy(disk)).slice(0, MAX_CHECKED_ROWS);
+    const checked = rows.filter(disk => disk.id).sort((a, b) => isHealthy(a) - isHealthy(b)).slice(0, MAX_CHECKED);
     const columns = [
         { title: _("Disk"), sortBy: disk => disk.path, cell: disk => link(["disks", disk.id || diskName(disk)], {}, disk.path) },
         showHost && { title: _("Host"), sortBy: disk => disk.node, cell: disk => hostLink(disk.node) },
@@ -94,7 +93,7 @@ function action(disk, checked) {
         return button(_("Enrol"), () => dialogs.enrol(disk), { kind: "primary", label: label(_("Enrol")) });
     if (disk.id && disk.state !== "draining" && disk.state !== "enrolling")
         return button(_("Retire"), () => dialogs.retire(disk),
-            { label: label(_("Retire")), blocker: checked && refusalOf({ object: disk.object, member: "Retire" }) });
+            { label: label(_("Retire")), needs: checked && { object: disk.object, member: "Retire" } });
     return null;
 }
 

@@ -52,12 +52,12 @@ const freeSpace = node => node.capacity_bytes > 0 && (node.state === "online" &&
 
 /** The action that suits the host's state. */
 function mainAction(node) {
-    const action = (text, open, kind = "") =>
-        button(text, () => open(node), { kind, label: format(_("$0: $1"), text, node.id) });
+    const action = (text, open, kind = "", needs = null) =>
+        button(text, () => open(node), { kind, needs, label: format(_("$0: $1"), text, node.id) });
     if (node.maintenance)
         return action(_("End maintenance"), dialogs.endMaintenance);
     if (canRebuildNow(node))
-        return action(_("Rebuild now"), dialogs.rebuildNow, "primary");
+        return action(_("Rebuild now"), dialogs.rebuildNow, "primary", { object: node.object, member: "Fail" });
     return node.state === "online" && action(_("Start maintenance"), dialogs.startMaintenance);
 }
 

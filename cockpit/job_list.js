@@ -30,12 +30,14 @@ const CANCEL_EFFECTS = {
 };
 
 export const jobsCard = jobs => jobs.length > 0 && card(_("Running jobs"), { key: "jobs" },
-    h("ul", null, jobs.slice(0, MAX_JOBS).map(jobRow)),
+    h("ul", null, jobs.slice(0, MAX_JOBS).map(job => jobRow(job, true))),
     jobs.length > MAX_JOBS && h("details", null,
         h("summary", null, format(_("$0 more"), number(jobs.length - MAX_JOBS))),
-        h("ul", null, jobs.slice(MAX_JOBS).map(jobRow))));
+        h("ul", null, jobs.slice(MAX_JOBS).map(job => jobRow(job, false)))));
 
-function jobRow(job) {
+const cancelRequest = job => ({ object: objectPath("jobs", job.id), member: "Cancel" });
+
+function jobRow(job, isChecked) {
     const title = jobTitle(job);
     const fraction = job.total_bytes ? Math.min(1, job.done_bytes / job.total_bytes) : null;
     const details = [
@@ -48,7 +50,7 @@ function jobRow(job) {
         h("div", null, h("span", null, title), " ", note(details.filter(Boolean).join(" · "))),
         progressBar(fraction, title),
         Object.hasOwn(CANCEL_EFFECTS, job.kind) &&
-            button(_("Cancel"), () => cancel(job), { label: format(_("Cancel: $0"), title) }));
+            button(_("Cancel"), () => cancel(job), { label: format(_("Cancel: $0"), title), needs: isChecked && cancelRequest(job) }));
 }
 
 export const load = async () => ({ jobs: await allJobs() });
@@ -78,7 +80,7 @@ function cancel(job) {
         title: format(_("Cancel: $0"), jobTitle(job)),
         button: _("Cancel job"),
         intro: () => h("p", null, CANCEL_EFFECTS[job.kind]),
-        request: () => ({ object: objectPath("jobs", job.id), member: "Cancel" }),
+        request: () => cancelRequest(job),
         command: () => ["job", "cancel", job.id],
         success: () => format(_("Cancelled: $0"), jobTitle(job)),
     });

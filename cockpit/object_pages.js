@@ -142,7 +142,8 @@ function setsCard(store) {
 
 const setActions = (store, set) => h("div", { class: "actions" },
     rowButton(_("Weight"), set.volume, () => dialogs.setWeight(store, set)),
-    !set.draining && rowButton(_("Remove"), set.volume, () => dialogs.removeSet(store, set), { kind: "danger" }));
+    !set.draining && rowButton(_("Remove"), set.volume, () => dialogs.removeSet(store, set),
+        { kind: "danger", needs: dialogs.storeRequest(store, "RemoveStoreSet", "x", [set.id]) }));
 
 function spreadCard(store) {
     const { spread } = store;

@@ -27,8 +27,9 @@ export function serviceCard(volume) {
     const { service } = volume;
     if (!service) {
         const actions = [
-            button(_("Set up"), () => configure(volume)),
-            button(_("Share over NFS or SMB"), withErrorReport(() => adopt(volume))),
+            button(_("Set up"), () => configure(volume), { needs: volumeRequest(volume, "ServeMount") }),
+            button(_("Share over NFS or SMB"), withErrorReport(() => adopt(volume)),
+                { needs: { ...volumeRequest(volume, "Share", "s", [""]), incomplete: true } }),
         ];
         return card(_("Mounted services"), { key: "service", actions },
             h("p", { class: "note" }, _("The volume's host can mount it, and run services that follow it on failover.")));
@@ -39,7 +40,7 @@ export function serviceCard(volume) {
     }[service.kind] ?? [_("Mounted services")];
     const actions = !owner && [
         button(_("Settings"), () => configure(volume)),
-        button(_("Stop services"), () => stop(volume), { kind: "danger" }),
+        button(_("Stop services"), () => stop(volume), { kind: "danger", needs: volumeRequest(volume, "StopServing") }),
     ];
     return card(title, { key: "service", actions },
         serviceProblem(volume),

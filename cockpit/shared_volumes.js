@@ -17,6 +17,12 @@ const STATES = {
     unreachable: [_("Unreachable"), "warning"],
 };
 
+/** Returns the options of a button whose dialog offers the online heads that are not `excluded`. */
+export function onAnyHead(volume, excluded, request) {
+    const heads = volume.onlineHeads.filter(each => !excluded.includes(each));
+    return { blocker: heads.length === 0 && _("No other host with the head role is online."), needs: heads.map(request) };
+}
+
 /** Absent if the manager runs an older release, and for served volumes, which cannot be shared. */
 export function sharingCard(volume) {
     if (volume.shared === undefined || volume.service)
@@ -24,11 +30,13 @@ export function sharingCard(volume) {
     const isUsed = volume.users.length > 0;
     const buttons = isUsed
         ? [
-            button(_("Attach to another host"), withErrorReport(() => addUser(volume))),
-            button(_("Move head"), withErrorReport(() => move(volume))),
+            button(_("Attach to another host"), withErrorReport(() => addUser(volume)),
+                onAnyHead(volume, volume.users.map(user => user.node), head => volumeRequest(volume, "Attach", "s", [head], { also: true }))),
+            button(_("Move head"), withErrorReport(() => move(volume)),
+                onAnyHead(volume, [volume.head], head => volumeRequest(volume, "Move", "s", [head]))),
         ]
         : [button(volume.shared ? _("Disallow several hosts") : _("Allow several hosts"), () => setShared(volume),
-            { blocker: volume.head && _("Detach the volume first") })];
+            { blocker: volume.head && _("Detach the volume first"), needs: volumeRequest(volume, "SetShared", "b", [!volume.shared]) })];
     return card(_("Shared access"), { key: "sharing", actions: buttons }, isUsed
         ? sortedTable({ label: _("Shared access"), columns: columns(volume), rows: volume.users, key: user => user.node })
         : h("p", { class: "note" }, volume.shared
@@ -45,7 +53,11 @@ const columns = volume => [
         title: _("State"), sortBy: user => user.state,
         cell: user => [badge(STATES[user.state] ?? [user.state, "plain"]), user.message && note(" ", message(user.message))],
     },
-    { title: "", cell: user => h("div", { class: "actions" }, rowButton(_("Detach"), user.node, () => detach(volume, user.node))) },
+    {
+        title: "",
+        cell: user => h("div", { class: "actions" }, rowButton(_("Detach"), user.node, () => detach(volume, user.node),
+            { needs: volumeRequest(volume, "Detach", "", [], { head: user.node }) })),
+    },
 ];
 
 function setShared(volume) {

@@ -27,7 +27,10 @@ const ACTIONS = {
     "volume set": [_("Change the redundancy of volume $0"), api.volume, volumes.setRedundancy],
 };
 /** The calls of the actions whose dialogs have no choice that could avoid a refusal. */
-const CALLS = { "node fail": ["nodes", "Fail"], "node remove": ["nodes", "Remove"], "disk retire": ["disks", "Retire"] };
+const CALLS = {
+    "node fail": ["nodes", "Fail"], "node remove": ["nodes", "Remove"], "disk retire": ["disks", "Retire"],
+    "volume detach": ["volumes", "Detach"],
+};
 const COMMAND = /vastskyctl (\w+ \w+) ([^\s`]+)/;
 const PLACEHOLDERS = ["NAME", "NODE", "DISK"];
 

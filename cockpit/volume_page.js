@@ -16,9 +16,9 @@ import { jobsCard } from "./job_list.js";
 import { legState, volumeHealth } from "./labels.js";
 import { redundancyText, toleranceText } from "./layouts.js";
 import { setLocalCopy, setVolumeClass } from "./placement_dialogs.js";
-import { refusalOf } from "./refusals.js";
+import { MAX_CHECKED } from "./refusals.js";
 import { serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
-import { sharingCard } from "./shared_volumes.js";
+import { onAnyHead, sharingCard } from "./shared_volumes.js";
 import * as snapshotDialogs from "./snapshot_dialogs.js";
 import { startSampling, statisticsOf, stopSampling } from "./statistics.js";
 import { store } from "./store.js";
@@ -27,10 +27,13 @@ import * as dialogs from "./volume_dialogs.js";
 import { attachedTo } from "./volume_list_page.js";
 
 const _ = cockpit.gettext;
+const request = dialogs.volumeRequest;
 
 export async function load(_options, name) {
-    const [volume, jobs, heads] = await Promise.all([api.volume(name), api.runningJobs(), dialogs.listHeads()]);
-    volume.hasOtherHead = heads.some(each => dialogs.isOnline(each) && each.id !== volume.head);
+    const [volume, jobs, heads, { targets }] = await Promise.all([
+        api.volume(name), api.runningJobs(), dialogs.listHeads(), api.backupTargets()]);
+    volume.onlineHeads = heads.filter(dialogs.isOnline).map(each => each.id);
+    volume.backupTargets = targets?.map(each => each.name);
     return { volume, jobs: jobs.filter(job => job.subject === volume.id), events: await loadRecentEvents(volume.id) };
 }
 
@@ -50,7 +53,7 @@ export function view({ volume, jobs, events }) {
         legsCard(volume),
         volume.journals?.length > 0 && card(_("Write journals"), { key: "journals" }, legsTable(_("Write journals"), volume.journals)),
         snapshotsCard(volume),
-        volume.backups && backupsCard(volume),
+        volume.backups && !volume.deleting && backupsCard(volume),
         accessCards(volume),
         eventsCard(events),
     ];
@@ -90,7 +93,7 @@ function summaryCard(volume) {
             [_("Last scrub"), volume.scrubbed && [time(volume.scrubbed.ended), ": ", volume.scrubbed.message]],
             [_("Created"), volume.created > 0 && timestamp(volume.created)],
             [_("ID"), h("code", null, volume.id)]),
-        volume.device && volume.head === store.host?.node && !volume.service && mountHelp(),
+        volume.device && volume.head === store.host?.node && !volume.service && !volume.for_guest && mountHelp(),
         actions(volume) && !volume.deleting && more(_("More actions"), h("div", { class: "actions" }, otherActions(volume))));
 }
 
@@ -115,39 +118,47 @@ function spaceProperties(volume) {
 }
 
 function actions(volume) {
+    const remove = blocker =>
+        button(_("Delete"), () => dialogs.remove(volume), { kind: "danger", blocker, needs: request(volume, "Delete") });
     if (volume.deleting && !volume.head)
-        return button(_("Delete"), () => dialogs.remove(volume), { kind: "danger" });
-    if (volume.origin) {
-        return (volume.origin.backup || volume.origin.error) &&
-            button(_("Delete"), () => dialogs.remove(volume), { kind: "danger" });
-    }
-    const blocker = !volume.hasOtherHead && _("No other host with the head role is online.");
+        return remove();
+    if (volume.origin)
+        return (volume.origin.backup || volume.origin.error) && remove();
+    const force = volume.health !== "redundant";
     return [
         volume.head
             ? [
-                button(_("Detach"), () => dialogs.detach(volume)),
-                button(_("Fail over"), withErrorReport(() => dialogs.failOver(volume)), { blocker }),
+                button(_("Detach"), () => dialogs.detach(volume), { needs: request(volume, "Detach") }),
+                button(_("Fail over"), withErrorReport(() => dialogs.failOver(volume)),
+                    onAnyHead(volume, [volume.head], head => request(volume, "Failover", "", [], { head }))),
             ]
-            : button(_("Attach"), withErrorReport(() => dialogs.attach(volume)), { kind: "primary", blocker }),
-        button(_("Grow"), () => dialogs.grow(volume)),
+            : button(_("Attach"), withErrorReport(() => dialogs.attach(volume)),
+                { kind: "primary", ...onAnyHead(volume, [], head => request(volume, "Attach", "s", [head], { force })) }),
+        button(_("Grow"), () => dialogs.grow(volume), { needs: request(volume, "Grow", "t", [volume.size_bytes + 4096]) }),
         (volume.thin || volume.reclaimable_bytes > 0) && volume.service?.kind !== "store" &&
             button(_("Compact"), () => dialogs.compact(volume), {
                 blocker: volume.snapshots.length > 0 ? _("Delete its snapshots first") : volume.head && _("Detach the volume first"),
+                needs: request(volume, "Compact"),
             }),
-        button(_("Delete"), () => dialogs.remove(volume),
-            { kind: "danger", blocker: storeBlocker(volume) || (volume.head && _("Detach the volume first")) }),
+        remove(storeBlocker(volume) || (volume.head && _("Detach the volume first"))),
     ];
 }
 
 const storeBlocker = volume => volume.service?.kind === "store" && _("The volume belongs to an object store");
+const unusedName = volume => `new-${volume.id}`;
+const cloneRequest = (volume, snapshot) => request(volume, "Clone", "s", [unusedName(volume)], { snapshot });
+/** It is refused while no setting of the volume can be changed. */
+const anySetting = volume => ({ needs: volume.labels && { ...request(volume, "SetLabels", "asas", [[], []]), incomplete: true } });
 
 const otherActions = volume => [
-    !volume.origin && button(_("Standby hosts"), withErrorReport(() => dialogs.setStandby(volume))),
-    button(_("Rename"), () => dialogs.rename(volume), { blocker: storeBlocker(volume) }),
-    volume.labels && button(_("Labels"), () => dialogs.setLabels(volume)),
-    !volume.origin && button(_("Clone"), () => dialogs.clone(volume)),
-    button(_("Change class"), () => setVolumeClass(volume)),
-    !volume.origin && (volume.local_copy || !volume.parity_legs) && button(_("Local copy"), () => setLocalCopy(volume)),
+    !volume.origin && button(_("Standby hosts"), withErrorReport(() => dialogs.setStandby(volume)), anySetting(volume)),
+    button(_("Rename"), () => dialogs.rename(volume),
+        { blocker: storeBlocker(volume), needs: request(volume, "Rename", "s", [unusedName(volume)]) }),
+    volume.labels && button(_("Labels"), () => dialogs.setLabels(volume), anySetting(volume)),
+    !volume.origin && button(_("Clone"), () => dialogs.clone(volume), { needs: cloneRequest(volume) }),
+    button(_("Change class"), () => setVolumeClass(volume), anySetting(volume)),
+    !volume.origin && (volume.local_copy || !volume.parity_legs) && button(_("Local copy"), () => setLocalCopy(volume),
+        { needs: request(volume, "SetLocalCopy", "b", [!volume.local_copy]) }),
 ];
 
 function mountHelp() {
@@ -195,9 +206,11 @@ const legsTable = (label, segments) =>
 
 function legsCard(volume) {
     const buttons = [
-        button(_("Change redundancy"), () => dialogs.setRedundancy(volume)),
+        button(_("Change redundancy"), () => dialogs.setRedundancy(volume), {
+            needs: [request(volume, "SetLayout", "s", [volume.layout]), ...[volume.copies, 1].map(copies => request(volume, "SetCopies", "x", [copies]))],
+        }),
         !volume.origin && volume.copies > 1 && button(_("Scrub"), () => dialogs.scrub(volume),
-            { blocker: volume.head ? refusalOf(dialogs.volumeRequest(volume, "Scrub")) : _("Attach the volume first") }),
+            { blocker: !volume.head && _("Attach the volume first"), needs: request(volume, "Scrub") }),
     ];
     return card(redundancyText(volume), { key: "legs", actions: buttons },
         volume.disk_class && h("p", { class: "note" }, format(volume.outside_class
@@ -217,8 +230,8 @@ function snapshotsCard(volume) {
             snapshotDialogs.intervalLabel(volume.snapshot_every_s), number(volume.snapshot_keep))
         : _("No schedule");
     const buttons = [
-        button(_("Create snapshot"), () => snapshotDialogs.create(volume)),
-        button(_("Schedule"), () => snapshotDialogs.schedule(volume)),
+        button(_("Create snapshot"), () => snapshotDialogs.create(volume), { needs: request(volume, "Snapshot", "s", [""]) }),
+        button(_("Schedule"), () => snapshotDialogs.schedule(volume), anySetting(volume)),
     ];
     const columns = [
         { title: _("Name"), sortBy: each => each.name, cell: each => [each.name, each.automatic && note(" ", _("scheduled"))] },
@@ -236,23 +249,28 @@ function snapshotsCard(volume) {
 }
 
 function snapshotActions(volume, { name, device, pending }) {
-    const action = (text, open, options) => rowButton(text, name, () => open(volume, name), options);
+    const isChecked = volume.snapshots.slice(-MAX_CHECKED).some(each => each.name === name);
+    const call = member => request(volume, member, "s", [name]);
+    const action = (text, open, needs, options) =>
+        rowButton(text, name, () => open(volume, name), { needs: isChecked && needs, ...options });
     return h("div", { class: "actions" },
         !pending && [
             device
-                ? action(_("Detach"), snapshotDialogs.detach)
-                : action(_("Attach"), snapshotDialogs.attach, { blocker: !volume.head && _("Attach the volume first") }),
-            action(_("Clone"), dialogs.clone),
-            action(_("Roll back"), snapshotDialogs.rollBack, { blocker: volume.head && _("Detach the volume first") }),
+                ? action(_("Detach"), snapshotDialogs.detach, call("DetachSnapshot"))
+                : action(_("Attach"), snapshotDialogs.attach, call("AttachSnapshot"), { blocker: !volume.head && _("Attach the volume first") }),
+            action(_("Clone"), dialogs.clone, cloneRequest(volume, name)),
+            action(_("Roll back"), snapshotDialogs.rollBack, call("Rollback"), { blocker: volume.head && _("Detach the volume first") }),
         ],
-        action(_("Delete"), snapshotDialogs.remove, { kind: "danger", blocker: device && _("Detach the snapshot first") }));
+        action(_("Delete"), snapshotDialogs.remove, call("DeleteSnapshot"),
+            { kind: "danger", blocker: device && _("Detach the snapshot first") }));
 }
 
 function iscsiCard(volume) {
     const isExported = volume.initiators.length > 0;
     const buttons = [
-        button(isExported ? _("Settings and credentials") : _("Export"), withErrorReport(() => iscsiDialogs.configure(volume))),
-        isExported && button(_("Stop export"), () => iscsiDialogs.stop(volume), { kind: "danger" }),
+        button(isExported ? _("Settings and credentials") : _("Export"), withErrorReport(() => iscsiDialogs.configure(volume)),
+            { needs: request(volume, "Serve", "as", [["iqn.2026-01.org.example:any"]]) }),
+        isExported && button(_("Stop export"), () => iscsiDialogs.stop(volume), { kind: "danger", needs: request(volume, "StopServing") }),
     ];
     return card(_("iSCSI export"), { key: "iscsi", actions: buttons }, serviceProblem(volume), isExported
         ? properties(

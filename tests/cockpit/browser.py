@@ -229,6 +229,8 @@ _CLICK = """
         all.find(each => name(each).includes(args[0]));
     if (!target || document.querySelector("dialog:not([open])"))
         return false;
+    if (name(target) !== args[0] && modal.querySelector("button[title='Loading…']"))
+        return false;
     target.scrollIntoView({ block: "nearest" });
     const isExposed = [...target.getClientRects()].some(box => target.contains(
         document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2)));

@@ -16,7 +16,7 @@ from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.serving import ServiceKind, ServiceState
-from vastskyd.model.errors import ConflictError, NotFoundError, VastskyError
+from vastskyd.model.errors import ConflictError, FailedError, NotFoundError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.record import Record
 from vastskyd.model.units import GIB, MIB
@@ -124,7 +124,7 @@ class ScriptedCluster:
             requests.ExplainPlacement: lambda: fake_cluster.PLACEMENT,
         }
         if type(request) not in others:
-            raise ConflictError("a scripted cluster cannot be changed")
+            raise FailedError("a scripted cluster cannot be changed")  # a refusal disables buttons
         return others[type(request)]()
 
     def _next_sample(self) -> VolumeStatistics:

@@ -13,8 +13,7 @@ KEY = make_key("1" * 64)
 
 
 def test_encrypted_volume_needs_the_key_and_shows_it(host: SimulatedHost, show: Show) -> None:
-    shown = show(host)
-    page = shown.go("volumes")
+    page = show(host).go("volumes")
     page.click("Create volume")
     page.fill("Name", "payroll")
     page.fill("Size", "20M")
@@ -26,4 +25,6 @@ def test_encrypted_volume_needs_the_key_and_shows_it(host: SimulatedHost, show: 
     page.texts("[role=alert]", [])
     page.click("Create")
     page.shows(f"LUKS2, key {id_of_key(KEY)}")
-    shown.go("hosts/host2").shows("Encryption keys", id_of_key(KEY))
+    page.click("Hosts")
+    page.click("host2", css="th a")
+    page.shows("Encryption keys", id_of_key(KEY))

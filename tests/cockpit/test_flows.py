@@ -246,8 +246,7 @@ def test_compact(host: SimulatedHost, show: Show) -> None:
 def test_classes_local_copy_and_rebalancing(host: SimulatedHost, show: Show) -> None:
     host.do(create("web"))
     (disk, *_) = host.do(lambda cluster: disks_of(cluster, "web"))
-    stage = show(host)
-    page = stage.go("volumes/web")
+    page = show(host).go("volumes/web")
     page.click(*MORE)
     page.click("Change class")
     page.fill("Disk class", "SSD ")
@@ -264,7 +263,7 @@ def test_classes_local_copy_and_rebalancing(host: SimulatedHost, show: Show) -> 
     page.fill("Disk class", "cold")
     page.click("Save")
     page.shows(f"Changed the class of {disk}")
-    page = stage.go("disks")
+    page.click("Disks")
     page.click("Rebalance")
     page.shows("would move, copying", "vastskyctl cluster rebalance")
     page.click("Rebalance")

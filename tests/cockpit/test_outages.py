@@ -5,7 +5,7 @@ import pytest
 from tests.cockpit.conftest import Show
 from tests.cockpit.flow_fixtures import create
 from vastskyd.manager.state.context import DEAD_S
-from vastskyd.model.api import requests
+from vastskyd.model.api import requests, views
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB
 from vastskyd.simulator.live import hardware
@@ -35,8 +35,8 @@ def test_a_host_and_then_the_manager_fail(host: SimulatedHost, show: Show) -> No
     page.shows("Start host3", "The state of volume web is unknown: its host host3")
     page.texts("[aria-label='Object stores'] li", ["Degraded 1"])
     page.click("Fail over volume web")
-    page.click("Fail over")
-    page.shows("Attached volume web to host1")
+    page.click("Fail over", css="dialog button")
+    page.hides("The state of volume web")
     assert "Remove host" not in page.text()
     page.click("Show host")
     page.find("button:disabled[title*=only]", "Remove")
@@ -50,6 +50,20 @@ def test_a_host_and_then_the_manager_fail(host: SimulatedHost, show: Show) -> No
     host.do(lambda cluster: cluster.world.kill_daemon("host1", 3600))
     page.find(".stale .tile")
     page.hides("need attention")
+
+
+def test_refused_actions_are_disabled(host: SimulatedHost, show: Show) -> None:
+    host.do(create("web"))
+    found = host.do(lambda cluster: cluster.ask(requests.ListVolumes(), views.VolumeList))
+    page = show(host).go(f"volumes/{found.volumes[0].id}")
+    page.texts("main button:disabled", ["Scrub", "Share over NFS or SMB"])
+    for request in (
+        requests.CreateSnapshot(volume="web", name="monday"),
+        requests.DeleteVolume(volume="web", when_unused=True),
+    ):
+        host.do(lambda cluster, request=request: cluster.run_job(request))
+    page.texts("main .actions button:enabled", ["Delete", "Change redundancy", "Clone", "Delete"])
+    page.find("button:disabled[title*='was deleted']", "Create snapshot")
 
 
 def test_failing_and_missing_disks(host: SimulatedHost, show: Show) -> None:

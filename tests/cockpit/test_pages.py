@@ -102,6 +102,7 @@ def test_late_job_failure_is_shown_until_dismissed(show: Show) -> None:
     cluster = ScriptedCluster()
     page = show(cluster).go("volumes")
     page.click("Create volume")
+    page.click("Thin provisioning", css="label")  # any other volume is refused for lack of space
     page.fill("Name", "web")
     page.fill("Size", "1G")
     page.click("Create")
@@ -192,9 +193,9 @@ def test_tables_are_sorted_by_value(show: Show) -> None:
 
 def test_refusal_is_refreshed_while_the_dialog_is_open(show: Show) -> None:
     cluster = ScriptedCluster()
-    cluster.refusals["v1"] = ConflictError("first reason")
     page = show(cluster).go("volumes/data")
     page.click("Detach", css=".card-header button")
+    cluster.refusals["v1"] = ConflictError("first reason")
     page.find("[type=submit]:disabled")
     page.find("[role=alert]", "first reason")
     cluster.refusals["v1"] = ConflictError("second reason")
