@@ -85,7 +85,6 @@ def test_schedule_and_failure_on_the_volume_page(host: SimulatedHost, show: Show
     page.click("Save")
     page.shows(f"Daily (03:30 {zone})", "Keeps 7 daily, 6 monthly")
     page.click("Add schedule")
-    page.click("Save")
     page.find("[role=alert]", "already has a schedule for nas")
     page.click("Cancel")
     (status,) = volume(host, "data").backups
