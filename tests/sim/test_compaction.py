@@ -90,6 +90,7 @@ def test_space_returns_and_settings_remain(thin: bool, monkeypatch: pytest.Monke
             await cluster.ask(requests.CancelJob(job=job.id))
         await use(cluster)
         await copied(cluster, job)
+        await cluster.until("the source is deleted", 10, lambda: len(cluster.state().volumes) == 1)
         assert settings(cluster) == before
         assert (await cluster.volume("v")).raw_bytes < 0.7 * old.raw_bytes
         assert not await is_suggested()

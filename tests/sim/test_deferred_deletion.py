@@ -1,5 +1,7 @@
 """Deleting a volume after its last snapshot and clone, and the other requests for drivers."""
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
@@ -47,12 +49,34 @@ def test_volume_remains_until_its_last_snapshot_and_clone_are_gone(rebuild: bool
         assert not (await cluster.ask(requests.ListVolumes(snapshot="monday"))).volumes
         await cluster.attach("v", OTHER)
         await copied(cluster, job)
-        assert await cluster.find(old) is None
+        await cluster.until("it is deleted", 30, lambda: old not in cluster.state().volumes)
         await cluster.checker.read_all(OTHER, "v")
         await cluster.detach()
         await cluster.do(DELETE)
         await cluster.delete("other")
         await cluster.nothing_left()
+
+    simulate(body, spacious)
+
+
+@pytest.mark.parametrize("head_reboots", [False, True])
+def test_source_is_detached_before_it_is_deleted(caplog, head_reboots: bool) -> None:
+    """A fenced head would kill the export server that the clone has used, with its other legs."""
+
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 2)
+        await overwrite(cluster, 4)
+        await cluster.detach()
+        await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+        old = (await cluster.do(DELETE)).subject
+        if head_reboots:
+            while (source := cluster.state().volumes[old]).pool.clones:
+                await asyncio.sleep(0.001)
+            cluster.world.power_cut(source.attachment.head)
+            cluster.power_on(source.attachment.head)
+        await cluster.until("it is deleted", 120, lambda: old not in cluster.state().volumes)
+        await asyncio.sleep(5)
+        assert "it was fenced" not in caplog.text
 
     simulate(body, spacious)
 

@@ -180,7 +180,8 @@ class Compact(Operation):
             raise BusyError(waiting.message)
 
     async def completed(self, job: Job | None) -> None:
-        assert self._old not in self.cluster.state().volumes
+        state = self.cluster.state
+        await self.cluster.until("the source is gone", 60, lambda: self._old not in state().volumes)
 
 
 class Clone(Operation):

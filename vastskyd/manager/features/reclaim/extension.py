@@ -15,7 +15,9 @@ from vastskyd.model.errors import ConflictError
 
 
 def _is_unused(volume: Volume) -> bool:
-    return volume.deleting and not is_needed(volume) and volume.user_attachment() is None
+    """The head that served its clones detaches it first. If it were fenced instead, it would kill
+    their export servers, which also serve other volumes."""
+    return volume.deleting and not is_needed(volume) and volume.attachment is None
 
 
 def delete_unused(context: PlanningContext) -> None:
