@@ -70,7 +70,7 @@ def test_source_is_detached_before_it_is_deleted(caplog, head_reboots: bool) -> 
         await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
         old = (await cluster.do(DELETE)).subject
         if head_reboots:
-            while (source := cluster.state().volumes[old]).pool.clones:
+            while (source := cluster.state().volumes[old]).pool.clones:  # noqa: ASYNC110
                 await asyncio.sleep(0.001)
             cluster.world.power_cut(source.attachment.head)
             cluster.power_on(source.attachment.head)
