@@ -13,6 +13,14 @@ from tools.lab.guest import Guest
 DISK_BYTES_S, DISK_REQUESTS_S = 4 * MIB, 40
 # An emulated CPU needs about this long for 32 requests, so that it does not limit a batch.
 FLUSH_MS = 100
+# udev would probe a volume, but not a DRBD device, whenever fio has closed it: during the runs.
+_UNWATCH = """\
+set -e
+mkdir -p /run/udev/rules.d
+echo 'SUBSYSTEM=="block", OPTIONS:="nowatch"' >/run/udev/rules.d/99-bench.rules
+udevadm control --reload
+udevadm trigger --settle {devices}
+"""
 
 
 class Disks(StrEnum):
@@ -50,6 +58,7 @@ def compare(
         before = counts(hosts)
         return job(hosts[0], device), counts(hosts).since(before)
 
+    hosts[0].run(_UNWATCH.format(devices=" ".join(devices.values())), 120)
     print(f"== {heading}; median (range) of {rounds} rounds", flush=True)
     results = {}
     for what, job in jobs.items():
