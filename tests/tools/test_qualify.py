@@ -9,6 +9,7 @@ import pytest
 from tools.lab import template
 from tools.lab.host import LabError
 from tools.qualify import plan
+from tools.qualify.__main__ import matching
 from tools.qualify.scenarios import FEATURES
 from tools.qualify.scheduler import Job, run_jobs
 from tools.qualify.shares import SHARES, file_of, in_share, uses_shared_cluster
@@ -91,3 +92,10 @@ def test_failed_job_runs_once_and_stops_no_other(tmp_path):
 def test_job_that_hangs_fails(tmp_path):
     (outcome,) = run_jobs([Job("hangs", ["sleep", "600"], 1)], 2, tmp_path, limit_s=0)
     assert not outcome.passed
+
+
+def test_jobs_that_start_first_displace_no_other():
+    jobs = [Job(name, ["true"], 1) for name in ("default", "site@uml", "smoke@stable")]
+    assert matching(jobs, ["smoke*", "s*", "*"]) == jobs[::-1]
+    with pytest.raises(SystemExit, match="no job matches site; choose from: default site@uml"):
+        matching(jobs, ["site", "*"])

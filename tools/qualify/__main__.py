@@ -35,6 +35,10 @@ def parse_arguments() -> argparse.Namespace:
         "--only", nargs="+", default=["*"], metavar="JOB",
         help="run only these jobs, such as site@uml or 'contract-*'; this qualifies nothing",
     )  # fmt: skip
+    parser.add_argument(
+        "--first", nargs="+", default=[], metavar="JOB",
+        help="start these jobs before the others, such as those that failed in the last run",
+    )  # fmt: skip
     return parser.parse_args()
 
 
@@ -84,6 +88,16 @@ def run(jobs: Sequence[Job]) -> list[str]:
     return failed
 
 
+def matching(jobs: Sequence[Job], patterns: Sequence[str]) -> list[Job]:
+    """Returns each job that matches a pattern once, in the order of the patterns."""
+    found: dict[str, Job] = {}
+    for pattern in patterns:
+        if not (matches := {job.name: job for job in jobs if fnmatch(job.name, pattern)}):
+            sys.exit(f"no job matches {pattern}; choose from: {' '.join(job.name for job in jobs)}")
+        found |= matches
+    return list(found.values())
+
+
 def describe_tree() -> str:
     command = ["git", "describe", "--always", "--dirty"]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
@@ -102,11 +116,8 @@ def main() -> int:
         *plan.guest_jobs(inventory, tests, has_uml),
         Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], plan.HOST_CORES),
     ]
-    names = [job.name for job in jobs]
-    for pattern in options.only:
-        if not any(fnmatch(name, pattern) for name in names):
-            sys.exit(f"no job matches {pattern}; choose from: {' '.join(names)}")
-    chosen = [job for job in jobs if any(fnmatch(job.name, each) for each in options.only)]
+    jobs = matching(jobs, [*options.first, "*"])
+    chosen = matching(jobs, options.only)
     if chosen == jobs:
         print_coverage(inventory, options.seed, has_uml)
     if options.list:
