@@ -16,7 +16,7 @@ from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
 
-# Longer than the probing node's own connection timeout.
+# A dead host makes the call time out, since the probing node tries to connect for longer.
 _PROBE_TIMEOUT_S = 8.0
 _PROBE_INTERVAL_S = 5.0
 _PROBES_AT_ONCE = 2
@@ -100,7 +100,8 @@ class Probes:
             answer = await self._peers.call(prober, request, _PROBE_TIMEOUT_S)
         except Exception as raised:  # noqa: BLE001  # as_vastsky_error logs it
             error = as_vastsky_error(f"ask {prober}", raised)
-            log.info("probe of %s by %s: %s", request.node, prober, error.message)
+            log.info("%s did not confirm that it can reach %s", prober, request.node)
+            log.debug("probe of %s by %s: %s", request.node, prober, error.message)
             return None
         reached = isinstance(answer, peer_requests.ProbeResult) and answer.reached
         return prober if reached else None
