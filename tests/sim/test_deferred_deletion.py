@@ -1,6 +1,7 @@
 """Deleting a volume after its last snapshot and clone, and the other requests for drivers."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -12,8 +13,10 @@ from tests.sim.fixtures.snapshots import HEAD, OTHER, copied, make
 from tests.sim.fixtures.volumes import SMALL, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import CacheMode
 from vastskyd.model.errors import BusyError, ConflictError, VastskyError
+from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
 
 DELETE = requests.DeleteVolume(volume="v", when_unused=True)
 
@@ -77,6 +80,25 @@ def test_source_is_detached_before_it_is_deleted(caplog, head_reboots: bool) -> 
         await cluster.until("it is deleted", 120, lambda: old not in cluster.state().volumes)
         await asyncio.sleep(5)
         assert "it was fenced" not in caplog.text
+
+    simulate(body, spacious)
+
+
+def test_deletion_just_after_the_last_clone_kills_no_server(monkeypatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attach_thin(cluster, 2)
+        await overwrite(cluster, 4)
+        await cluster.detach()
+        job = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+        monkeypatch.setattr(FakeDm, "end_writers", end_writers := AsyncMock(return_value=()))
+        while job.state is JobState.RUNNING:
+            await asyncio.sleep(0.001)
+            (job,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+        async with asyncio.timeout(5):
+            await cluster.ask(requests.DeleteVolume(volume="v"), by=cluster.manager)
+        await cluster.delete("w")
+        await cluster.nothing_left()
+        end_writers.assert_not_called()
 
     simulate(body, spacious)
 

@@ -27,7 +27,7 @@ from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
-from vastskyd.manager.early_requests import answer_after_reports
+from vastskyd.manager.early_requests import answer_after_reports, is_early_deletion
 from vastskyd.manager.event_log import log_event
 from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES, JOB_TYPES
 from vastskyd.manager.managers import begin_generation, manager_hosts
@@ -504,8 +504,10 @@ class Manager:
         """Executes any request of ADMIN_REQUESTS."""
         return await answer_after_reports(request, self._execute, self._is_early, self._clock)
 
-    def _is_early(self) -> bool:
-        return bool(self._awaited) and not (self._changes.has_ended or self._store.error)
+    def _is_early(self, request: Record) -> bool:
+        if self._changes.has_ended or self._store.error:
+            return False
+        return bool(self._awaited) or is_early_deletion(self._context, request)
 
     async def _execute(self, request: Record) -> Record:
         try:
