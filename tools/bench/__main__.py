@@ -75,7 +75,7 @@ def partners_plan(options: argparse.Namespace) -> partners.Plan:
     )
 
 
-def main() -> int:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tools.bench", description=__doc__)
     parser.add_argument("--deb", type=Path, nargs="+", default=())
     parser.add_argument("--rounds", type=int, default=ROUNDS)
@@ -114,35 +114,10 @@ def main() -> int:
     parser.add_argument("--scale", action="store_true", help="manager load in a large cluster")
     parser.add_argument("--volumes", type=int, default=10_000, help="with --scale")
     parser.add_argument("--nodes", type=int, default=100, help="with --scale")
-    options = parser.parse_args()
-    if options.scale:
-        scale.run(options.volumes, options.nodes)
-        return 0
-    if options.data:
-        bench = data_path.Bench(options.deb, options.rounds, options.encryption, options.extra)
-        bench.run(options.disks)
-        return 0
-    if options.rebuild:
-        rebuild.run(options.deb)
-        return 0
-    if options.parity:
-        parity.run(options.deb, options.rounds, Path("build"))
-        return 0
-    if options.control:
-        control.run(options.deb, options.rounds, Path("build"))
-        return 0
-    if options.snapshots:
-        snapshots.run(options.deb, options.encryption)
-        return 0
-    if options.shared:
-        shared.run(options.deb, options.rounds, options.encryption)
-        return 0
-    if options.shares:
-        shares.run(options.deb, options.rounds)
-        return 0
-    if options.partners:
-        partners.run(options.deb, Path("build"), partners_plan(options))
-        return 0
+    return parser.parse_args()
+
+
+def writes_during_rebuild(options: argparse.Namespace) -> None:
     with Lab() as lab:
         cluster = make_cluster(lab, options.deb)
         with cluster.new_volume("bench", SIZE_MIB, "head2") as device:
@@ -158,6 +133,31 @@ def main() -> int:
                 )
             writer.end()
             writer.verify()
+
+
+def main() -> int:
+    options = parse_arguments()
+    if options.scale:
+        scale.run(options.volumes, options.nodes)
+    elif options.data:
+        bench = data_path.Bench(options.deb, options.rounds, options.encryption, options.extra)
+        bench.run(options.disks)
+    elif options.rebuild:
+        rebuild.run(options.deb)
+    elif options.parity:
+        parity.run(options.deb, options.rounds, Path("build"))
+    elif options.control:
+        control.run(options.deb, options.rounds, Path("build"))
+    elif options.snapshots:
+        snapshots.run(options.deb, options.encryption)
+    elif options.shared:
+        shared.run(options.deb, options.rounds, options.encryption)
+    elif options.shares:
+        shares.run(options.deb, options.rounds)
+    elif options.partners:
+        partners.run(options.deb, Path("build"), partners_plan(options))
+    else:
+        writes_during_rebuild(options)
     return 0
 
 
