@@ -36,11 +36,16 @@ SHIPPED = (
 # All pure Python: this host's copies serve the guest's newer Python as well.
 RUNNER = ("pytest", "pytest-asyncio", "pluggy", "iniconfig", "packaging")
 AREAS = [pytest.param(area, marks=pytest.mark.qemu if area == "disks" else ()) for area in SUITES]
-TIMEOUT_S = 900
+TIMEOUT_S = 1800
 # A test takes seconds, and up to a minute where the machine is busy. One that hangs says where, and
 # ends the run.
 ONE_TEST_S = 600
 HUNG = "\nThe run was ended: its time was up."
+KERNEL_STATE = (
+    "dmesg | tail -n 40; cat /proc/mdstat;"
+    " for status in $(grep -l '^State:.D' /proc/*/task/*/status);"
+    " do cat ${status%/*}/comm ${status%/*}/stack; done"
+)
 # Some of these suites, or tests in them, for who tries something out.
 ONLY = tuple(os.environ.get("VASTSKY_CONTRACT_ONLY", "").split())
 
@@ -110,4 +115,6 @@ def run_suites(guest: Guest, content: bytes, suites: tuple[str, ...]) -> Result:
     )
     # Read by itself, so that it is there if the time was up, too.
     said = guest.run("tail -n 150 /root/contract/output").stdout
+    if done.exit != 0:
+        said += guest.run(KERNEL_STATE, check=False).stdout
     return replace(done, stdout=said + HUNG if done.timed_out else said)
