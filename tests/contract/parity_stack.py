@@ -132,6 +132,9 @@ class ParityStack:
         for step in (Leg.hold, Leg.refuse):
             for leg in legs:
                 await step(leg)
+        # As a head does. Linux 7 would repeat a read of udev forever, and keep the array open.
+        if any(one.device == self.array for one in await self.md.arrays()):
+            await self.md.fail_all(self.array)
         await self.restart_journal()
 
     async def restart_journal(self) -> None:

@@ -334,9 +334,14 @@ async def test_a_failed_journal_breaks_the_array_until_it_is_assembled_again(wor
     assert await stack.is_intact()
 
 
-async def test_failing_all_legs_ends_a_read_of_a_degraded_array(world: World) -> None:
+@pytest.mark.parametrize("mode", ["writable", "read-only"])
+async def test_failing_all_legs_ends_a_read_of_a_degraded_array(world: World, mode: str) -> None:
     stack = await started(world)
     await stack.drop(stack.legs[0])
+    if mode == "read-only":
+        await stack.stop(stack.array)
+        await stack.assemble(stack.legs[1:])
+        assert (await stack.shown()).read_only
     await asyncio.sleep(CLEAN_S)  # a superblock write would end the read too
     legs = (*stack.legs, *stack.journal_legs)
     for leg in legs:

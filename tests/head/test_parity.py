@@ -211,6 +211,13 @@ def test_a_forced_teardown_holds_all_legs_before_it_fails_any() -> None:
     ]
 
 
+def test_a_forced_teardown_ends_the_reads_of_a_read_only_array() -> None:
+    """udev reads an array as soon as it is assembled."""
+    observed = running(STARTING, read_only=True).observed()
+    actions = plan_teardown(VOLUME, observed, {}, force=True)
+    assert actions[-2:] == (FailParityIo(ARRAY), StopArray(ARRAY))
+
+
 def test_the_journal_stops_last() -> None:
     for array, stopped in (({}, ARRAY), (None, LOG)):
         observed = WithParity(STARTING, array, {}).observed()

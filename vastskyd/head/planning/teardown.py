@@ -128,7 +128,7 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     released += [
         FailParityIo(array.device)
         for array in observed.parity_arrays(volume).values()
-        if array.running and not (array.read_only or array.broken)
+        if array.running and not array.broken
     ]
     for layout in SEGMENT_LAYOUTS.values():
         released += layout.fail_io(volume, observed)
