@@ -29,6 +29,7 @@ EVIDENCE = {
     "dmesg.txt": "dmesg | tail -n 400",
     "devices.txt": "dmsetup ls --tree; cat /proc/partitions; ls -l /dev/vastsky 2>&1",
     "processes.txt": "ps -eo pid,ppid,stat,wchan:20,etime,args | grep -v '\\]$'",
+    "blocked.txt": "grep . /sys/block/*/inflight; echo w >/proc/sysrq-trigger; dmesg | tail -400",
     "failed.txt": "systemctl --failed --no-pager; ip -br address",
 }
 """What is collected from a host when a test fails; nothing that hangs on a held device."""

@@ -23,6 +23,9 @@ from .root import DISK_DEVICES, EARLY_TARGET
 
 RESTARTING = "reboot: Restarting system"
 VIRTIO_ID_BLOCK = 2
+# A nested SIGIO overwrites the kernel's list of edge-triggered events (arch/um/os-Linux/irq.c,
+# epoll_events, in 7.3). Without polling, a disk whose interrupt is lost never completes a request.
+POLL_INTERRUPTS = "irqpoll"
 
 
 class UmlGuest(Guest):
@@ -78,7 +81,7 @@ class UmlGuest(Guest):
         link = agent_link(self.number)
         argv = [
             str(self.machine.image.kernel), f"mem={self.machine.memory_mib}M", "seccomp=on",
-            "con=null", "con0=null,fd:1", f"uml_dir={self.folder}",
+            "con=null", "con0=null,fd:1", f"uml_dir={self.folder}", POLL_INTERRUPTS,
             *COMMON_KERNEL_OPTIONS.split(), f"systemd.setenv=LAB_AGENT_ADDRESS={link.guest}",
         ]  # fmt: skip
         for number, nic in enumerate((*self.machine.nics, link.nic)):
