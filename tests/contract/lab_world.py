@@ -241,6 +241,9 @@ class LabWorld:
     async def flush(self, device: str) -> None:
         await asyncio.to_thread(_flush, device)
 
+    async def settle_udev(self) -> None:
+        await aside("udevadm settle")
+
     async def flushes(self, device: str) -> int:
         return _flushes(os.path.basename(self._tables[device].split()[3]))
 

@@ -294,6 +294,7 @@ async def test_force_restores_a_broken_array(world: World, rebuilds: bool) -> No
     await stack.write(0, MIB)
     if rebuilds:
         await stack.md.add(stack.array, stale.device, fresh=True)
+    await world.settle_udev()  # on Linux 7, its failed read would block the write
     await own.refuse()
     with pytest.raises(OSError):
         await world.write(stack.array, 0, bytes(stack.content[: 2 * MIB]))

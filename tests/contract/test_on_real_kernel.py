@@ -5,6 +5,7 @@ import os
 import shutil
 import tarfile
 import tempfile
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import cache
 from importlib.metadata import distribution
@@ -41,11 +42,6 @@ TIMEOUT_S = 1800
 # ends the run.
 ONE_TEST_S = 600
 HUNG = "\nThe run was ended: its time was up."
-KERNEL_STATE = (
-    "dmesg | tail -n 40; cat /proc/mdstat;"
-    " for status in $(grep -l '^State:.D' /proc/*/task/*/status);"
-    " do cat ${status%/*}/comm ${status%/*}/stack; done"
-)
 # Some of these suites, or tests in them, for who tries something out.
 ONLY = tuple(os.environ.get("VASTSKY_CONTRACT_ONLY", "").split())
 
@@ -83,15 +79,19 @@ def test_on_a_real_kernel(area: str) -> None:
         lab.up({name: [Disk("d1"), Disk("d2"), Disk("d3")] for name in suites})
         content = shipment()
         done = lab.each(lambda guest: run_suites(guest, content, suites[guest.name]), suites)
+        check(done.values())  # the lab saves its evidence on a failure
+
+
+def check(results: Iterable[Result]) -> None:
     failed = []
-    for result in done.values():
+    for result in results:
         last = result.stdout.strip().rpartition("\n")[2]
         if result.exit != 0 or " passed" not in last or "skipped" in last:
             failed.append(result.stdout + result.stderr)
         else:
             print(result.stdout)
     if failed:
-        pytest.fail("\n".join(failed), pytrace=False)
+        raise AssertionError("\n".join(failed))
 
 
 def run_suites(guest: Guest, content: bytes, suites: tuple[str, ...]) -> Result:
@@ -115,6 +115,4 @@ def run_suites(guest: Guest, content: bytes, suites: tuple[str, ...]) -> Result:
     )
     # Read by itself, so that it is there if the time was up, too.
     said = guest.run("tail -n 150 /root/contract/output").stdout
-    if done.exit != 0:
-        said += guest.run(KERNEL_STATE, check=False).stdout
     return replace(done, stdout=said + HUNG if done.timed_out else said)

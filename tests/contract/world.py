@@ -78,6 +78,9 @@ class World(Protocol):
     async def flush(self, device: str) -> None:
         """As a program's fsync."""
 
+    async def settle_udev(self) -> None:
+        """Waits until udev has read all new devices."""
+
     async def flushes(self, device: str) -> int:
         """How many flushes the disk below a device of make_legs has answered."""
 

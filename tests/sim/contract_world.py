@@ -146,6 +146,9 @@ class SimWorld:
     async def flush(self, device: str) -> None:
         await self._io(device, Bio(Op.FLUSH, 0))
 
+    async def settle_udev(self) -> None:
+        """The simulated udev reads no device."""
+
     async def flushes(self, device: str) -> int:
         cache = self._media(device).cache
         return 0 if cache is None else cache.flushes
