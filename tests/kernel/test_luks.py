@@ -5,6 +5,7 @@ import hashlib
 import os
 import re
 import subprocess
+import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -187,13 +188,22 @@ def test_table(sector_bytes: int, discards: bool, options: str) -> None:
     assert (table[0].length_sectors, read_key(table)) == (16384, key)
 
 
-async def test_stored_keys_are_encrypted_and_bound_to_the_host(tmp_path: Path) -> None:
+@pytest.fixture
+def host_secrets():
+    """systemd-creds refuses a secret on tmpfs, which Debian 13 uses for /tmp."""
     require_program("systemd-creds", "systemd")
     require_root("use a credential secret")
+    if not Path("/etc/machine-id").read_text().strip():
+        pytest.skip("needs a machine ID: systemd-machine-id-setup")
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:
+        yield Path(directory)
+
+
+async def test_stored_keys_are_encrypted_and_bound_to_the_host(tmp_path, host_secrets) -> None:
     directory, key_id = tmp_path / "keys", id_of_key(KEY)
 
     def on_host(name: str) -> KeyFiles:
-        launcher = ("env", f"SYSTEMD_CREDENTIAL_SECRET={tmp_path / name}")
+        launcher = ("env", f"SYSTEMD_CREDENTIAL_SECRET={host_secrets / name}")
         return KeyFiles(directory, private_files.write, launcher)
 
     await on_host("first").store(KEY)

@@ -360,6 +360,7 @@ def test_a_shutdown_resets_iscsi_connections_while_the_address_exists(head, stat
 
 
 def test_the_networks_are_those_in_which_an_address_can_be_added(head):
+    head.sh("umount /srv")  # the checkout may be there
     head.sh("ip link add name lan type veth peer name other; ip link set lo up")
     for address in ("192.0.2.1/24", "192.0.2.2/24", "198.51.100.1/32"):
         head.sh(f"ip address add {address} dev lan")
