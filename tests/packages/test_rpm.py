@@ -44,7 +44,9 @@ def test_rpmlint_finds_nothing(rpms: tuple[Path, ...]) -> None:
     found = re.findall(r"^\S+ [EW]: .*$", said, re.M)
     if said.count("rpmlint: 2.4."):
         found = [line for line in found if WRONG not in line]
-    assert found == []
+    # libvirt runs hooks only from /etc, and an executable %config file would be an error.
+    hook = "vastsky-libvirt.noarch: W: non-conffile-in-etc /etc/libvirt/hooks/qemu.d/vastsky"
+    assert [line for line in found if line != hook] == []
 
 
 def test_each_program_has_a_man_page(ours: dict[str, Package]) -> None:
