@@ -96,9 +96,9 @@ def test_nothing_changes(session: Session, monkeypatch: pytest.MonkeyPatch) -> N
     backup = ctl(session, "backup list").stdout.splitlines()[1].split()[0]
     sent, execute = [], Manager._execute_change
 
-    async def only_dry_runs(manager: Manager, request: ChangeRequest) -> object:
+    async def only_dry_runs(manager: Manager, request: ChangeRequest, deadline_s: float) -> object:
         if request.dry_run:
-            return await execute(manager, request)
+            return await execute(manager, request, deadline_s)
         sent.append(request)
         raise FailedError("this is not a dry run")
 

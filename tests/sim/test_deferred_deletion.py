@@ -13,7 +13,7 @@ from tests.sim.fixtures.snapshots import HEAD, OTHER, copied, make
 from tests.sim.fixtures.volumes import SMALL, simulate
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import CacheMode
 from vastskyd.model.errors import BusyError, ConflictError, VastskyError
 from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
@@ -84,21 +84,50 @@ def test_source_is_detached_before_it_is_deleted(caplog, head_reboots: bool) -> 
     simulate(body, spacious)
 
 
-def test_deletion_just_after_the_last_clone_kills_no_server(monkeypatch) -> None:
+async def _after_the_job(cluster: SimCluster, job: Job) -> None:
+    while job.state is JobState.RUNNING:
+        await asyncio.sleep(0.001)
+        (job,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+
+
+async def _while_the_job_is_stored(cluster: SimCluster, job: Job) -> None:
+    """Returns when the job's end is in the database, but not yet in the manager's memory."""
+    stored = asyncio.Event()
+
+    def observe(_) -> None:
+        if cluster.state().jobs[job.id].state is not JobState.RUNNING:
+            stored.set()
+
+    cluster.records.observers.append(observe)
+    await stored.wait()
+
+
+async def _after_deleting_the_clone(cluster: SimCluster, job: Job) -> None:
+    while not job.done_bytes:
+        await asyncio.sleep(0.001)
+        (job,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+    assert job.state is JobState.RUNNING
+    await cluster.ask(requests.DeleteVolume(volume="w"), by=cluster.manager)
+
+
+@pytest.mark.parametrize(
+    "moment", [_after_the_job, _while_the_job_is_stored, _after_deleting_the_clone]
+)
+def test_deletion_just_after_the_last_clone_kills_no_server(monkeypatch, moment) -> None:
     async def body(cluster: SimCluster) -> None:
         await attach_thin(cluster, 2)
         await overwrite(cluster, 4)
         await cluster.detach()
         job = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
         monkeypatch.setattr(FakeDm, "end_writers", end_writers := AsyncMock(return_value=()))
-        while job.state is JobState.RUNNING:
-            await asyncio.sleep(0.001)
-            (job,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+        await moment(cluster, job)
         async with asyncio.timeout(5):
             await cluster.ask(requests.DeleteVolume(volume="v"), by=cluster.manager)
-        await cluster.delete("w")
+        await asyncio.sleep(5)
+        assert not end_writers.called
+        if await cluster.find("w"):
+            await cluster.delete("w")
         await cluster.nothing_left()
-        end_writers.assert_not_called()
 
     simulate(body, spacious)
 

@@ -27,13 +27,14 @@ from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
-from vastskyd.manager.early_requests import answer_after_reports, is_early_deletion
+from vastskyd.manager.early_requests import PAUSE_S, WAIT_MAX_S, answer_after_reports
 from vastskyd.manager.event_log import log_event
 from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES, JOB_TYPES
 from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
 from vastskyd.manager.record_store import RecordStore
+from vastskyd.manager.rules.deletion import is_early_deletion
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
 from vastskyd.manager.rules.rest import RestJudge
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
@@ -502,15 +503,17 @@ class Manager:
 
     async def execute(self, request: Record) -> Record:
         """Executes any request of ADMIN_REQUESTS."""
-        return await answer_after_reports(request, self._execute, self._is_early, self._clock)
+        deadline_s = self._clock.monotonic_s() + WAIT_MAX_S
+        answer = partial(self._execute, deadline_s)
+        return await answer_after_reports(request, answer, self._is_early, self._clock, deadline_s)
 
-    def _is_early(self, request: Record) -> bool:
-        if self._changes.has_ended or self._store.error:
-            return False
-        return bool(self._awaited) or is_early_deletion(self._context, request)
+    def _is_early(self) -> bool:
+        return bool(self._awaited) and not (self._changes.has_ended or self._store.error)
 
-    async def _execute(self, request: Record) -> Record:
+    async def _execute(self, deadline_s: float, request: Record) -> Record:
         try:
+            if isinstance(request, requests.ChangeRequest):
+                return await self._execute_change(request, deadline_s)
             return await self._answer(request)
         except UnreachableError as error:
             if isinstance(error, EndedError) or self._store.error:
@@ -518,8 +521,6 @@ class Manager:
             raise RefusedError(error.message, hint=error.hint) from error
 
     async def _answer(self, request: Record) -> Record:
-        if isinstance(request, requests.ChangeRequest):
-            return await self._execute_change(request)
         for queries in (QUERIES, *(each.queries for each in EXTENSIONS)):
             if query := queries.get(type(request)):
                 return query(self._context(), request)
@@ -536,10 +537,17 @@ class Manager:
                 return await show_statistics(self._state, self._peers, request)
         raise InvalidError(f"the manager does not handle {peer_requests.method_of(type(request))}")
 
-    async def _execute_change(self, request: requests.ChangeRequest) -> Record:
+    async def _execute_change(self, request: requests.ChangeRequest, deadline_s: float) -> Record:
         if request.dry_run:
             return without_effect(execute(self._context(), self._issuer, request))
-        answer = await self._change(lambda context: execute(context, self._issuer, request))
+
+        def change(context: PlanningContext) -> Record | None:
+            if self._clock.monotonic_s() < deadline_s and is_early_deletion(context, request):
+                return None
+            return execute(context, self._issuer, request)
+
+        while (answer := await self._change(change)) is None:
+            await self._clock.sleep(PAUSE_S)
         if isinstance(answer, requests.JobStarted):
             return msgspec.structs.replace(answer, job=with_progress(self._context(), answer.job))
         return answer

@@ -3,7 +3,9 @@
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.api.requests import ChangeRequest, DeleteVolume
 from vastskyd.model.cluster.jobs import CLONE_JOBS, JobKind, JobState
+from vastskyd.model.cluster.pools import StepKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import BusyError, ConflictError, from_code
 
@@ -23,6 +25,22 @@ def delete_detached(context: PlanningContext, volume: Volume) -> None:
     ):
         context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))
     context.event(Severity.INFO, "volume-deleted", volume.id, f"volume {volume.name} is deleted")
+
+
+def is_early_deletion(context: PlanningContext, request: ChangeRequest) -> bool:
+    """Returns whether the request would fence a head that may still export the devices of a
+    volume's former clones. The head would kill that export server, which also serves other volumes.
+    """
+    if not isinstance(request, DeleteVolume):
+        return False
+    volume = context.records.find_volume(request.volume)
+    if volume is None or volume.pool is None or volume.attachment is None:
+        return False
+    pool, head, volumes = volume.pool, volume.attachment.head, context.records.volumes
+    if volume.user_attachment() or any(each.clone in volumes for each in pool.clones):
+        return False
+    deletes_device = any(step.kind is StepKind.DELETE for step in pool.steps)
+    return (bool(pool.clones) or deletes_device) and context.node_status[head].online
 
 
 def is_needed(volume: Volume) -> bool:

@@ -26,17 +26,6 @@ def has_clones(volume: Volume) -> bool:
     return volume.pool is not None and bool(volume.pool.clones)
 
 
-def is_releasing_clones(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether the head of a detached volume may still export the devices of its former
-    clones."""
-    on, pool = volume.attachment, volume.pool
-    if on is None or pool is None or volume.user_attachment():
-        return False
-    if any(each.clone in context.records.volumes for each in pool.clones):
-        return False
-    return bool(pool.clones or pool.steps) and context.node_status[on.head].online
-
-
 def has_readers(volume: Volume) -> bool:
     """Returns whether clones or a backup need the volume on a head, even if it is detached."""
     return volume.backup_source is not None or has_clones(volume)
