@@ -145,7 +145,7 @@ class SystemdWorld(QemuWorld):
         await run(("systemctl", "kill", "--signal=KILL", f"vastsky-export@{head}.service"), 10)
         state = ("systemctl", "is-active", f"vastsky-export@{head}.service")
         for _ in range(100):
-            if (await run(state, 10, ok=(0, 3))).output.strip() == "failed":
+            if (await run(state, 10, ok=(0, 3))).output.strip() in ("inactive", "failed"):
                 return
             await asyncio.sleep(0.1)
         raise AssertionError("systemd did not notice")

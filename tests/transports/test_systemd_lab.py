@@ -152,6 +152,13 @@ async def test_stopped_server_leaves_no_directory_and_affects_no_other(world: Sy
     assert await asyncio.to_thread(os.listdir, "/run/vastsky/export") == []
 
 
+async def test_killed_server_leaves_no_failed_unit(world: SystemdWorld) -> None:
+    """Fencing may kill a server that is not needed again, and systemd would stay "degraded"."""
+    await world.exports.ensure_server(world.server(HEAD1))
+    await world.crash(HEAD1)
+    assert (await run(("systemctl", "show", "-P", "ActiveState", UNIT), 10)).output == "inactive\n"
+
+
 async def test_tls_with_certificates_that_only_root_may_read(world: SystemdWorld) -> None:
     server = msgspec.structs.replace(world.server(HEAD1), encryption=Encryption.TLS)
     await world.exports.ensure_server(server)
