@@ -9,7 +9,7 @@ import re
 import shutil
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from types import TracebackType
 from typing import TypeVar
@@ -180,9 +180,12 @@ class Lab:
     def each(self, work: Callable[[Guest], T], names: Iterable[str] = ()) -> dict[str, T]:
         """Do something with all hosts, or with some, at the same time."""
         chosen = [self[name] for name in names] or list(self.guests.values())
-        with ThreadPoolExecutor(max(1, len(chosen)), thread_name_prefix="lab-each") as pool:
-            jobs = {guest.name: pool.submit(work, guest) for guest in chosen}
-            return {name: job.result() for name, job in jobs.items()}
+        pool = ThreadPoolExecutor(max(1, len(chosen)), thread_name_prefix="lab-each")
+        jobs = {guest.name: pool.submit(work, guest) for guest in chosen}
+        # After an interrupt, the work ends only when `down` kills the guests.
+        pool.shutdown(wait=False)
+        wait(jobs.values())
+        return {name: job.result() for name, job in jobs.items()}
 
     def run(self, command: str, timeout_s: float = 30, check: bool = True) -> dict[str, Result]:
         """Run a command on all hosts."""
