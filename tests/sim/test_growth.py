@@ -13,10 +13,10 @@ from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import Layout, Segment
 from vastskyd.model.errors import ConflictError, DeviceError, ExistsError, NoSpaceError
 from vastskyd.model.units import MIB
-from vastskyd.simulator.faults import Fault, FaultKind
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
 
 HEAD, OTHER = "h2", "h1"
 BEFORE, AFTER = 40 * MIB, 72 * MIB
@@ -170,6 +170,34 @@ def test_the_records_may_be_lost_at_any_moment(after_s: float) -> None:
         await at_the_end(cluster, HEAD)
 
     simulate(body, lambda: SimCluster(37))
+
+
+@pytest.mark.parametrize("recorded_legs", [1, 2])
+def test_records_are_lost_when_only_the_last_new_segment_is_on_disks(recorded_legs: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        def hosts_of(segment: Segment) -> list[str]:
+            return [cluster.state().disk_of(leg.extent).node for leg in segment.legs]
+
+        class OthersCrash:
+            def at(self, host: str, point: str, now_s: float) -> Fault | None:
+                if point != "disks.write_slot" or not (new := cluster.state_of("v").growing):
+                    return None
+                return None if host in hosts_of(new[-1])[:recorded_legs] else Fault(FaultKind.CRASH)
+
+        await attached(cluster, 2, HEAD)
+        cluster.world.plan = OthersCrash()
+        await cluster.start_job(GROW)
+        first, last = map(hosts_of, cluster.state_of("v").growing)
+        assert set(first).isdisjoint(last)
+        await asyncio.sleep(0.5)
+        cluster.world.plan = NoFaults()
+        await lose(cluster)
+        assert not (await recover(cluster)).missing
+        assert (await cluster.volume("v")).size_bytes == BEFORE
+        await cluster.do(GROW)
+        await at_the_end(cluster, HEAD)
+
+    simulate(body, lambda: SimCluster(31, APART | {f"s{n}": APART["s1"] for n in range(4, 11)}))
 
 
 def test_layout_cannot_change_during_growth() -> None:

@@ -21,8 +21,6 @@ that has recorded the loss of any other. Its journal is rebuilt like any mirrore
 that no segment names belonged to an unfinished layout change, and is released with its legs.
 """
 
-from collections.abc import Mapping
-
 import msgspec
 
 from vastskyd.manager.rebuild import access
@@ -33,6 +31,7 @@ from vastskyd.manager.rebuild.attached_segments import (
     location_of,
     reported_segment,
 )
+from vastskyd.manager.rebuild.growth import without_unfinished_growth
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent
 from vastskyd.manager.rebuild.parity import (
@@ -187,7 +186,12 @@ class _Rebuilding:
             index: self._segment(volume, index, epoch, stack)
             for index in sorted(each.parity.journal for each in segments if each.parity)
         }
-        segments = self._without_unready(segments, journals, found)
+        segments = without_unfinished_growth(segments, journals, found, stack, self._transaction)
+        if stack is not None:
+            mapped = {*range(count), *journals}.intersection(_indexes(stack))
+            for index in sorted(mapped.union(range(len(segments)))):
+                if not self._inventories.segment(volume, index):
+                    self._block_unseen(volume, index)
         # Volumes only grow, and disks that were offline still record an older size.
         dropped = range(len(segments), count)
         size_bytes = max(
@@ -216,31 +220,6 @@ class _Rebuilding:
         for use in volume.uses:
             self._hosts.put_unseen(use.node, Role.HEAD)
         self._transaction.put(volume)
-
-    def _without_unready(
-        self,
-        segments: tuple[Segment, ...],
-        journals: Mapping[int, Segment],
-        found: tuple[LocatedExtent, ...],
-    ) -> tuple[Segment, ...]:
-        """Omits the segments of an unfinished growth: the disks of segment 0 do not count them, and
-        one of their extents does not exist yet.
-        """
-        counts = [f.record.segments for f in found if f.record.segment == 0]
-        count = max(counts, default=len(segments))
-        extents = self._transaction.extents
-        more = segments[count:]
-        theirs = [(each, journals[each.parity.journal]) for each in more if each.parity]
-        parts = (*more, *(journal for _, journal in theirs))
-        new = [leg.extent for segment in parts for leg in segment.legs]
-        if all(extent in extents for extent in new) and all(
-            journal.legs or each.initialised for each, journal in theirs
-        ):
-            return segments
-        for extent in extents.keys() & new:
-            released = msgspec.structs.replace(extents[extent], state=ExtentState.RELEASED)
-            self._transaction.put(released)
-        return segments[:count]
 
     def _transport(self, volume: VolumeId) -> Transport:
         """Returns a transport that one of the legs currently uses, preferring any other to NBD."""
@@ -323,8 +302,6 @@ class _Rebuilding:
     ) -> Segment:
         found = self._inventories.segment(volume, index)
         if not found:
-            if stack is not None and (not is_journal(index) or index in _indexes(stack)):
-                self._block_unseen(volume, index)
             return Segment(index=index, length_bytes=0, legs=(), initialised=True, in_doubt=True)
         config = max(found, key=lambda f: (f.record.set_revision, bool(f.record.legs))).record
         # A leg is wiped only after a commit that took it out of the set.

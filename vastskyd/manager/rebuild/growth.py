@@ -1,0 +1,37 @@
+"""Recognizes the segments of a growth that had not finished when the records were lost."""
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from vastskyd.manager.rebuild.inventory_index import LocatedExtent
+from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.model.cluster.disks import ExtentState
+from vastskyd.model.cluster.records import Segment
+from vastskyd.model.protocol.host_inventory import StackInventory
+
+
+def without_unfinished_growth(
+    segments: tuple[Segment, ...],
+    journals: Mapping[int, Segment],
+    found: tuple[LocatedExtent, ...],
+    stack: StackInventory | None,
+    records: Transaction,
+) -> tuple[Segment, ...]:
+    """Omits the segments that the disks of segment 0 do not count, and releases their extents, if
+    one of these extents does not exist yet."""
+    counts = [f.record.segments for f in found if f.record.segment == 0]
+    count = max(counts, default=len(segments))
+    more, new_indexes = segments[count:], range(count, len(segments))
+    theirs = [(each, journals[each.parity.journal]) for each in more if each.parity]
+    parts = (*more, *(journal for _, journal in theirs))
+    new = {leg.extent for segment in parts for leg in segment.legs}
+    lacks_journal = any(not (journal.legs or each.initialised) for each, journal in theirs)
+    # A segment without legs may also be on missing hosts. Only a head knows that it was never used.
+    is_unused = stack is not None and all(each.index not in new_indexes for each in stack.segments)
+    has_gap = is_unused and not all(each.legs for each in more)
+    if all(extent in records.extents for extent in new) and not (lacks_journal or has_gap):
+        return segments
+    for extent in sorted(records.extents.keys() & new):
+        records.put(replace(records.extents[extent], state=ExtentState.RELEASED))
+    return segments[:count]
