@@ -208,7 +208,7 @@ def test_interruption_loses_nothing(kind: str, fault: str, step: int) -> None:
         cluster.world.plan = NoFaults()
         if fault == "database":
             await lose(cluster)
-            await recover(cluster)
+            assert "v" in [each.name for each in (await recover(cluster)).volumes]
         await verify(cluster, before)
 
     simulate(body, spacious)

@@ -90,7 +90,7 @@ def replace_sources(context: PlanningContext) -> None:
         source, name = context.records.volumes.get(clone.replaces.source), clone.replaces.name
         if source is None or source.deleting:
             is_final = source is None or is_recorded(context, source.segments[0])
-            renamed = clone if context.records.volume_named(name) else replace(clone, name=name)
+            renamed = _with_final_name(context.records, clone, name)
             context.records.put(replace(renamed, replaces=None) if is_final else renamed)
         elif source.user_attachment():  # an object store has adopted it
             abandon_clone(context, clone, BusyError(f"volume {name} was attached meanwhile"))
@@ -99,6 +99,10 @@ def replace_sources(context: PlanningContext) -> None:
             plans = (BackupPlan(target=each.target, schedule=each.schedule) for each in scheduled)
             defer_deletion(context, source)
             context.records.put(replace(clone, name=name, backups=tuple(plans)))
+
+
+def _with_final_name(records: Transaction, clone: Volume, name: str) -> Volume:
+    return clone if records.volume_named(name) else replace(clone, name=name)
 
 
 def _is_stored(context: PlanningContext, segment: Segment) -> bool:
@@ -118,6 +122,16 @@ def undo_prepared(records: Transaction) -> Iterator[str]:
         if clone.replaces and clone.name == clone.replaces.name:
             records.put(replace(source, name=clone.name))
         yield f"the compaction of volume {records.volumes[source.id].name} is undone; repeat it"
+
+
+def name_replacements(records: Transaction) -> None:
+    """Renames the rebuilt clones whose disks still had their temporary name. A request can arrive
+    before the first reconcile pass."""
+    for clone in list(records.volumes.values()):
+        if clone.replaces is not None:
+            source = records.volumes.get(clone.replaces.source)
+            if source is None or source.deleting:
+                records.put(_with_final_name(records, clone, clone.replaces.name))
 
 
 def _follow(context: PlanningContext, job: Job) -> None:

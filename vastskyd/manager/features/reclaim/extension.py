@@ -52,6 +52,7 @@ def _finish_recovery(records: Transaction) -> Iterator[str]:
         if not all(each and all(segment.legs for segment in each.segments) for each in related):
             records.put(replace(volume, deleting=False))
             yield f"volume {volume.name} is kept, because it or a clone of it was not found in full"
+    compaction.name_replacements(records)
 
 
 RECLAIM = Extension[PlanningContext](
