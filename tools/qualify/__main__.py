@@ -111,7 +111,7 @@ def main() -> int:
     has_uml = ensure_template(kernel=STABLE).accel != "kvm" and uml_is_usable()
     tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, options.seed)]
     jobs = [
-        Job("default", [*plan.PYTEST, "-n", str(min(CORES, 8)), "--dist", "loadfile"], CORES),
+        Job("default", [*plan.PYTEST, "-n", str(min(CORES + 1, 8)), "--dist", "loadfile"], CORES),
         *rotating_host_jobs(options.seed),
         *plan.guest_jobs(inventory, tests, has_uml),
         Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], plan.HOST_CORES),
