@@ -252,10 +252,24 @@ class PoolFull(State):
             if waiting:
                 assert (await self.cluster.volume("v")).health == "stalled"
                 return
-            name = f"earlier{len(scenario.expected.snapshots)}"
-            await scenario.checker.snapshots.make("v", name)
-            scenario.expected.snapshots.append(name)
+            if not await self._snapshot():
+                await self._replace_first_snapshot()
         raise AssertionError("the pool does not fill up")
+
+    async def _snapshot(self) -> bool:
+        names = self.scenario.expected.snapshots
+        job = await self.scenario.checker.snapshots.make("v", name := f"earlier{len(names)}")
+        if job.state is JobState.DONE:
+            names.append(name)
+        return job.state is JobState.DONE
+
+    async def _replace_first_snapshot(self) -> None:
+        """The writes have just fitted, and left too little space for another snapshot."""
+        scenario = self.scenario
+        scenario.expected.snapshots.remove("earlier")
+        del scenario.checker.snapshots.known["v@earlier"]
+        await self.cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="earlier"))
+        assert await self._snapshot()
 
     async def _largest_bytes(self) -> int:
         request = requests.ExplainPlacement(size_bytes=16 * MIB, copies=self.scenario.setup.mirrors)
