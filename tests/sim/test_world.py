@@ -1,6 +1,7 @@
 """Sessions, daemons, faults, virtual time; and that a seed is a run."""
 
 import asyncio
+import contextlib
 import os
 import subprocess
 import sys
@@ -149,6 +150,50 @@ def test_deadlock_and_livelock_are_reported() -> None:
         loop.run(for_ever())
     with pytest.raises(loop.LivelockError, match="spinning"):
         loop.run(spinning())
+
+
+def test_run_ends_a_daemon_that_restarts_while_the_tasks_are_cancelled() -> None:
+    lives = []
+
+    class FailsOnce:
+        async def run(self) -> None:
+            lives.append(asyncio.current_task())
+            try:
+                await asyncio.sleep(3600)
+            finally:
+                if len(lives) == 1:
+                    raise ValueError("while it stops")
+
+    async def main() -> None:
+        world = World(5, restart_s=0.5)
+        world.add_host("a")
+        world.start_daemon("a", lambda _: FailsOnce())
+        world.spawn(slow_to_stop())
+        await asyncio.sleep(1)
+
+    async def slow_to_stop() -> None:
+        try:
+            await asyncio.sleep(3600)
+        finally:
+            await asyncio.sleep(3600)
+
+    loop.run(main())
+    assert [task.done() for task in lives] == [True, True]
+    assert not asyncio.all_tasks(lives[0].get_loop())
+
+
+def test_task_that_ignores_its_cancellation_is_reported() -> None:
+    async def stubborn() -> None:
+        while True:
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(3600)
+
+    async def main() -> None:
+        World(5).spawn(stubborn())
+        await asyncio.sleep(1)
+
+    with pytest.raises(loop.LivelockError, match=r"ignore their cancellation.*stubborn"):
+        loop.run(main())
 
 
 # --- determinism -----------------------------------------------------------------------------

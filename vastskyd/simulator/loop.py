@@ -27,6 +27,7 @@ BUSY_ITERATIONS_MAX = 200_000
 # Up to this many cancelled timers are left in the heap.
 CANCELLED_MAX = 100
 UNSEEN_MAX = 5
+CANCELLATIONS_MAX = 100
 # Nearly all objects of a run are freed by reference counting or live until its end.
 GC_THRESHOLD = 100_000
 VIRTUAL_TIME_MAX_S = 30 * 24 * 3600.0
@@ -229,12 +230,12 @@ class SimLoop(asyncio.BaseEventLoop):
             timer._scheduled = False
             self._timers_cancelled -= 1
         else:
-            raise DeadlockError(f"at {self._now_s:.3f} s nothing is scheduled: {self._waiting()}")
+            raise DeadlockError(f"at {self._now_s:.3f} s nothing is scheduled: {_task_names(self)}")
         if when_s > self._now_s:
             self._now_s = when_s
             self._standing = 0
             if when_s > self._limit_s:
-                raise LivelockError(f"not done after {self._limit_s} s: {self._waiting()}")
+                raise LivelockError(f"not done after {self._limit_s} s: {_task_names(self)}")
 
     def _count_turn(self) -> None:
         self._standing += 1
@@ -243,9 +244,9 @@ class SimLoop(asyncio.BaseEventLoop):
             self._window_ends_s = self._now_s + BUSY_WINDOW_S
             self._window_iterations = 0
         elif self._window_iterations > BUSY_ITERATIONS_MAX:
-            raise LivelockError(f"a task is busy-looping at {self._now_s:.3f} s: {self._waiting()}")
+            raise LivelockError(f"a task busy-loops at {self._now_s:.3f} s: {_task_names(self)}")
         elif self._standing > ITERATIONS_MAX:
-            raise LivelockError(f"time stands still at {self._now_s:.6f} s: {self._waiting()}")
+            raise LivelockError(f"time stands still at {self._now_s:.6f} s: {_task_names(self)}")
 
     def forgive(self) -> None:
         """Resets the livelock and time limits, so that the tasks can be cancelled."""
@@ -254,10 +255,6 @@ class SimLoop(asyncio.BaseEventLoop):
         self._window_iterations = -(10**9)
         for host in list(self._frozen):
             self.thaw(host)
-
-    def _waiting(self) -> str:
-        names = (repr(task.get_coro()) for task in asyncio.all_tasks(self))
-        return "; ".join(sorted(names)[:20]) or "no task"
 
     def _write_to_self(self) -> None:
         """Does nothing: the loop never blocks, so it needs no wakeup."""
@@ -292,8 +289,9 @@ def run(coro: Coroutine[Any, Any, T], limit_s: float = VIRTUAL_TIME_MAX_S) -> T:
         return result
     finally:
         gc.set_threshold(*thresholds)
-        _end_tasks(loop)
-        loop.close()
+        with contextlib.closing(loop):
+            loop.forgive()
+            end_tasks(loop, 1.0)
 
 
 def _note_unseen(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
@@ -309,14 +307,24 @@ def _note_unseen(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> No
         loop.unseen.append(f"{context['message']} {who} {context.get('exception')!r}")
 
 
-def _end_tasks(loop: SimLoop) -> None:
-    loop.forgive()
-    left = asyncio.all_tasks(loop)
-    for task in left:
-        task.cancel()
-    if left:
-        with contextlib.suppress(DeadlockError, LivelockError):
-            loop.run_until_complete(asyncio.wait(left, timeout=1.0))
+def end_tasks(loop: asyncio.AbstractEventLoop, interval_s: float) -> None:
+    """Cancels all tasks repeatedly until none is left, since a cancelled task may start others.
+
+    The garbage collector would run a remaining task's cleanup at any later time, without a loop.
+    """
+    for _ in range(CANCELLATIONS_MAX):
+        if not (left := asyncio.all_tasks(loop)):
+            return
+        for task in left:
+            task.cancel()
+        with contextlib.suppress(LivelockError):
+            loop.run_until_complete(asyncio.wait(left, timeout=interval_s))
+    raise LivelockError(f"tasks ignore their cancellation: {_task_names(loop)}")
+
+
+def _task_names(loop: asyncio.AbstractEventLoop) -> str:
+    names = (repr(task.get_coro()) for task in asyncio.all_tasks(loop))
+    return "; ".join(sorted(names)[:20]) or "no task"
 
 
 def delay(loop: asyncio.AbstractEventLoop, duration_s: float) -> asyncio.Future[bool]:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextvars import Context
 from typing import TypeVarTuple
 
-from vastskyd.simulator.loop import SimLoop
+from vastskyd.simulator.loop import SimLoop, end_tasks
 
 Ts = TypeVarTuple("Ts")
 
@@ -74,8 +74,4 @@ def in_thread(loop: asyncio.AbstractEventLoop, name: str) -> Iterator[None]:
 def _run(loop: asyncio.AbstractEventLoop) -> None:
     with contextlib.closing(loop):
         loop.run_forever()
-        for _ in range(3):  # cancelled tasks may start others
-            if tasks := asyncio.all_tasks(loop):
-                for task in tasks:
-                    task.cancel()
-                loop.run_until_complete(asyncio.wait(tasks, timeout=SKIPPED_WAIT_S))
+        end_tasks(loop, SKIPPED_WAIT_S)
