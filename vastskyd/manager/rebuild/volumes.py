@@ -188,8 +188,10 @@ class _Rebuilding:
         }
         segments = without_unfinished_growth(segments, journals, found, stack, self._transaction)
         if stack is not None:
+            # An omitted segment or a journal may contain data only if the head has mapped it.
             mapped = {*range(count), *journals}.intersection(_indexes(stack))
-            for index in sorted(mapped.union(range(len(segments)))):
+            required = mapped.union(range(len(segments)))
+            for index in sorted(required):
                 if not self._inventories.segment(volume, index):
                     self._block_unseen(volume, index)
         # Volumes only grow, and disks that were offline still record an older size.
