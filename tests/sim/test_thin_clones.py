@@ -1,6 +1,7 @@
 """Clones of thin volumes, which are thin themselves."""
 
 import asyncio
+import logging
 from functools import partial
 
 import pytest
@@ -155,7 +156,7 @@ async def outgrow(cluster: SimCluster) -> Job:
 
 
 @pytest.mark.parametrize("meanwhile", ["nothing", "attaching", "database lost"])
-def test_clone_that_its_source_outgrew_is_extended(meanwhile: str) -> None:
+def test_clone_that_its_source_outgrew_is_extended(meanwhile: str, caplog) -> None:
     async def body(cluster: SimCluster) -> None:
         await outgrow(cluster)
         then, pool = cluster.checker.snapshots.acknowledged("v"), cluster.state_of("v").pool
@@ -176,7 +177,10 @@ def test_clone_that_its_source_outgrew_is_extended(meanwhile: str) -> None:
         await cluster.delete("w")
         await at_the_end(cluster, v=HEAD)
 
+    caplog.set_level(logging.INFO, "vastskyd.head.service")
     simulate(body, small)
+    overflows = [each for each in caplog.records if "needs more space" in each.message]
+    assert {each.levelname for each in overflows} == {"INFO"}
 
 
 def test_clone_of_a_fragmented_volume_includes_merged_gaps(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -33,6 +33,7 @@ from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.leg_paths import legs_changed, new_paths
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
+from vastskyd.head.planning.pool_actions import CloneOverflowError
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
@@ -461,7 +462,8 @@ class HeadRole:
             error = as_vastsky_error(f"volume {volume}", raised)
             before = self._problems.get(volume)
             if before is None or before.message != error.message:
-                log.error("volume %s: %s", volume, error.message)
+                level = logging.INFO if isinstance(error, CloneOverflowError) else logging.ERROR
+                log.log(level, "volume %s: %s", volume, error.message)
             self._problems[volume] = error.with_traceback(None)
         else:
             self._problems.pop(volume, None)

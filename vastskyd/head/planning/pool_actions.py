@@ -18,6 +18,11 @@ from vastskyd.ports.host import Kernel
 from vastskyd.ports.thin_pools import PoolTable
 
 
+class CloneOverflowError(NoSpaceError):
+    """A thin clone is too small for its contents. The manager extends it when the head reports
+    this."""
+
+
 class WriteMetadata(DeviceAction, frozen=True):
     """Writes the initial thin metadata, which makes the volume the pool's first device."""
 
@@ -109,7 +114,7 @@ class MapCloneSource(DeviceAction, frozen=True):
             ranges = await kernel.pools.mapped_ranges(pool, original)
             if not fits(source, ranges):
                 needed_bytes = sum(each.length_bytes for each in ranges)
-                raise NoSpaceError(overflow_message(source.device, needed_bytes))
+                raise CloneOverflowError(overflow_message(source.device, needed_bytes))
             path = await _activate(kernel, pool, metadata, source.metadata_bytes)
             contents = packed_contents(source, device, path, ranges)
         guard = LinearTarget(device, source.size_bytes, GUARD_BYTES)
