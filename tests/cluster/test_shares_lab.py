@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 
 import pytest
 
@@ -209,6 +210,15 @@ def test_shares_survive_killed_processes_and_move_independently(cluster: Cluster
     other.delete()
 
 
+# One loop opens the file for each attempt. The other keeps it open, and reclaims it in a failover.
+RIVAL = f"""\
+attempt() {{ flock -n -E {LOCKED} "$@"; echo $? >>/run/attempts; }}
+while :; do attempt {NFS}/lock true; sleep 1; done &
+exec 9<>{NFS}/lock
+while :; do attempt 9; flock -u 9; sleep 1; done
+"""
+
+
 class ContestedLock:
     """An NFS lock of an otherwise idle client, for which a rival asks every second."""
 
@@ -216,8 +226,7 @@ class ContestedLock:
         self._holder, self._rival = holder, rival
         holder.run(f"systemd-run --collect --unit holder flock {NFS}/lock sleep 3600")
         eventually("it is locked", lambda: holder.run("pgrep -fx 'sleep 3600'"), 60)
-        attempt = f"flock -n -E {LOCKED} {NFS}/lock true; echo $? >>/run/attempts"
-        rival.put("/run/rival", f"while :; do {attempt}; sleep 1; done".encode())
+        rival.put("/run/rival", RIVAL.encode())
         rival.run(": >/run/attempts; systemd-run --collect --unit rival sh /run/rival")
         self.check_held()
 
@@ -226,8 +235,15 @@ class ContestedLock:
 
     def check_held(self) -> None:
         before = len(self._attempts())
-        eventually("the rival asks again", lambda: len(self._attempts()) > before + 1, 120)
+        eventually("the rival asks again", lambda: len(self._attempts()) > before + 3, 120)
         assert set(self._attempts()) == {LOCKED}
+
+    @contextmanager
+    def holder_disconnected(self) -> Iterator[None]:
+        """Makes the rival reclaim its state before the holder does."""
+        self._holder.run(f"ip route add unreachable {ADDRESS}")
+        yield
+        self._holder.run(f"ip route delete unreachable {ADDRESS}")
 
     def release(self) -> None:
         self._holder.run("systemctl stop holder", 60)
@@ -256,14 +272,16 @@ def test_writes_and_locks_survive_a_power_cut_and_the_way_back(cluster: Cluster)
                 f"{protocol} resumed {delay_s:.1f} s after the volume was attached on {head},"
                 f" whose units took {start_s:.1f} s to start"
             )
-        lock.check_held()
 
     cluster[HEAD].kill()
-    check_resumed(STANDBY)
+    with lock.holder_disconnected():
+        check_resumed(STANDBY)
+    lock.check_held()
     cluster.power_on(HEAD)
     cluster.online()
     cluster.ctl(f"volume failover docs {HEAD} --yes", 180)
     check_resumed(HEAD)
+    lock.check_held()
 
     lock.release()
     finish_writers(writers)

@@ -331,16 +331,33 @@ def test_an_address_is_not_withdrawn_by_deleting_the_name_of_its_namespace(head,
     assert head.step("net_stop") == head.step("address_stop") == ""
 
 
-def test_a_daemon_that_ends_while_nfsd_starts_is_noticed(head):
-    """`wait -n` ignores a process that has already ended."""
+LEASES = "/proc/sys/fs/leases-enable"
+NFS_STUBS = """mount() { :; }; exportfs() { :; }; grep() { :; }; rpc.mountd() { :; }
+    nfsdcld() { exec sleep infinity >/dev/null 2>&1; }
+    systemd-notify() { echo ready; }"""
+
+
+@pytest.fixture
+def nfs_files(head):
+    """Hides the files that `nfs_run` writes, some of which belong to the whole host."""
     head.configure(SHARE)
     head.sh("mount -t tmpfs none /var/lib; mkdir /var/lib/nfs")
     head.sh("mount -t tmpfs none /proc/fs; mkdir /proc/fs/nfsd")
-    stubs = """mount() { :; }; exportfs() { :; }; grep() { :; }; rpc.mountd() { :; }
-        nfsdcld() { exec sleep infinity >/dev/null 2>&1; }
-        unshare() { while kill -0 $! 2>/dev/null; do /bin/true; done; }
-        systemd-notify() { echo ready; }"""
+    head.sh(f"mount -t tmpfs none /proc/sys/fs && echo 0 >{LEASES}")
+
+
+def test_a_daemon_that_ends_while_nfsd_starts_is_noticed(head, nfs_files):
+    """`wait -n` ignores a process that has already ended."""
+    stubs = NFS_STUBS + "\nunshare() { while kill -0 $! 2>/dev/null; do /bin/true; done; }"
     assert head.step("nfs_run", stubs) == "rpc.mountd did not start\n"
+
+
+def test_nfsd_starts_only_with_leases_disabled(head, nfs_files):
+    stubs = NFS_STUBS + f"\nunshare() {{ echo leases $(<{LEASES}); return 1; }}"
+    head.sh(f"echo 1 >{LEASES}")
+    assert head.step("nfs_run", stubs).endswith("cannot start nfsd: leases 0\n")
+    head.sh(f"echo 1 >{LEASES}; mount -o remount,ro /proc/sys/fs")
+    assert head.step("nfs_run", stubs).startswith("cannot disable file leases")
 
 
 @pytest.mark.parametrize("state", ["running", "stopping"])

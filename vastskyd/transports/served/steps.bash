@@ -427,10 +427,21 @@ links_are_down() {
 
 # --- NFS ----------------------------------------------------------------------------------------
 
+# nfsd grants delegations for reclaimed opens during its grace period (nfs4state.c,
+# nfs4_open_delegation). Such a client locks files locally, although another client has yet to
+# reclaim its lock. Only this host-wide setting prevents delegations.
+disable_leases() {
+    local setting=/proc/sys/fs/leases-enable
+    [[ $(<"$setting") != 0 ]] || return 0
+    must "disable file leases" tee "$setting" <<<0
+    echo "fs.leases-enable is now 0, so that NFS locks stay exclusive during a failover"
+}
+
 # Runs in the unit's own mount namespace. It uses the files of nfsd(7) because rpc.nfsd would also
 # set the grace time of the host's lock manager.
 nfs_run() {
     local nfsd=/proc/fs/nfsd pipes=/var/lib/nfs/rpc_pipefs
+    disable_leases
     : >/var/lib/nfs/etab
     must "mount the nfsd file system" mount -t nfsd nfsd "$nfsd"
     must "mount rpc_pipefs" mount -t rpc_pipefs -o X-mount.mkdir sunrpc "$pipes"
