@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.contract.suite_fixtures import SUITES
 from tools.lab import template
 from tools.lab.host import LabError
 from tools.qualify import plan
@@ -99,3 +100,13 @@ def test_jobs_that_start_first_displace_no_other():
     assert matching(jobs, ["smoke*", "s*", "*"]) == jobs[::-1]
     with pytest.raises(SystemExit, match="no job matches site; choose from: default site@uml"):
         matching(jobs, ["site", "*"])
+
+
+def test_jobs_that_would_starve_each_other_do_not_fit_on_two_cores():
+    site = "tests/cluster/apart/test_site_lab.py::test_leader_loses_power"
+    contracts = [f"{plan.CONTRACTS}test_on_real_kernel.py::test[{area}]" for area in SUITES]
+    inventory = dict.fromkeys([site, *contracts], ())
+    cores = {job.name: job.cores for job in plan.guest_jobs(inventory, inventory, has_uml=True)}
+    for area, guests in SUITES.items():
+        assert cores[f"contract-{area}@stable"] + cores["site@uml"] > 2
+        assert (cores[f"contract-{area}@stable"] + plan.UML_CORES > 2) == (len(guests) > 2)
