@@ -21,6 +21,8 @@ UPGRADED_RELEASES = list(RELEASES)[-2:]
 FAULT_MATRIX = "fault-matrix"
 UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
 """Two cores carry two jobs, of which one may use QEMU. More than that starves the guests."""
+HEAVY_UML_CORES, HEAVY_QEMU_CORES = 1.3, 2.0
+"""On two cores, a heavy job does not run beside QEMU, and runs alone if it uses QEMU itself."""
 HEAVY_ON_UML = ("mixed-kernels", "site")
 HEAVY_ON_QEMU = ("contract-thin",)  # three busy guests; the other contracts have two
 
@@ -61,8 +63,8 @@ def _cores(name: str, kernel: str) -> float:
     if name == FAULT_MATRIX:
         return math.inf  # it measures reaction times
     if kernel == UML:
-        return QEMU_CORES if name in HEAVY_ON_UML else UML_CORES
-    return QEMU_CORES + UML_CORES if name in HEAVY_ON_QEMU else QEMU_CORES
+        return HEAVY_UML_CORES if name in HEAVY_ON_UML else UML_CORES
+    return HEAVY_QEMU_CORES if name in HEAVY_ON_QEMU else QEMU_CORES
 
 
 def _job_name(test: str, needs: Sequence[str]) -> str:
