@@ -66,6 +66,16 @@ async def test_an_array_that_was_resized_is_assembled_again(stack: Stack) -> Non
     assert await stack.world.read(stack.array, 2 * MIB, len(BLOCK)) == BLOCK
 
 
+async def test_resize_directly_after_another_change(stack: Stack) -> None:
+    """md looks for work after each change, and counts as syncing meanwhile."""
+    await stack.create(2, 2)
+    md = stack.world.kernel.md
+    await md.make_writable(stack.array)
+    for slots in (3, 2) * 50:
+        await md.resize(stack.array, slots)
+    assert (await stack.whole()).raid_devices == 2
+
+
 async def test_array_with_an_empty_slot_is_assembled(stack: Stack) -> None:
     """A head may lose its power before the new leg is added."""
     await stack.create(2, 2)

@@ -24,6 +24,7 @@ from vastskyd.kernel.md import (
     attributes,
     bad_blocks,
     bitmap,
+    busy,
     fail_leg,
     lost_writes,
     mdadm,
@@ -277,14 +278,8 @@ class LinuxMd:
             if outcome.status == 0:
                 return
             log.warning("%s needs a full resync: %s", leg, outcome.failure().message)
-        what = f"add {member} to {device}"
         act = partial(add_leg.add_new, array, leg)
-        await self._calls.call(
-            partial(_translate_errors, what, act),
-            CALL_TIMEOUT_S,
-            what,
-            exclusive_key=f"md:{device}",
-        )
+        await self._change(device, f"add {member} to {device}", act)
 
     async def _lacks_blocks(self, leg: str) -> bool:
         what = f"look for bad blocks of {leg}"
@@ -317,8 +312,9 @@ class LinuxMd:
         )
 
     async def resize(self, device: str, raid_devices: int) -> None:
-        directory = attributes.directory(sysfs.kernel_name(device))
-        await self._write(device, directory / "raid_disks", str(raid_devices), "resize")
+        slots = attributes.directory(sysfs.kernel_name(device)) / "raid_disks"
+        write = partial(sysfs.write_attribute, slots, str(raid_devices))
+        await self._change(device, f"resize {device}", partial(busy.retry, write))
 
     async def renew_bitmap(self, device: str) -> None:
         array = attributes.directory(sysfs.kernel_name(device))
@@ -512,24 +508,21 @@ class LinuxMd:
         await self.stop(device)
 
     async def _write(self, device: str, attribute: Path, value: str, verb: str) -> None:
-        what = f"{verb} {device}"
-        await self._calls.call(
-            partial(_translate_errors, what, partial(sysfs.write_attribute, attribute, value)),
-            CALL_TIMEOUT_S,
-            what,
-            exclusive_key=f"md:{device}",
-        )
+        act = partial(sysfs.write_attribute, attribute, value)
+        await self._change(device, f"{verb} {device}", act)
 
     async def _stop(self, device: str) -> None:
-        what = f"stop {device}"
+        await self._change(device, f"stop {device}", partial(_stop_array, device))
+
+    async def _change(self, device: str, what: str, act: Callable[[], None]) -> None:
         await self._calls.call(
-            partial(_translate_errors, what, partial(_stop_array, device)),
+            partial(_translate_errors, what, act),
             CALL_TIMEOUT_S,
             what,
             exclusive_key=f"md:{device}",
         )
 
-    async def _until_free(self, act: Callable[[], Awaitable[None]], busy: str) -> None:
+    async def _until_free(self, act: Callable[[], Awaitable[None]], message: str) -> None:
         """Repeats the call for BUSY_TIMEOUT_S while the kernel reports that the device is busy.
         udev may have it open for a moment, and md releases a failed leg only after its last I/O."""
         loop = asyncio.get_running_loop()
@@ -539,7 +532,7 @@ class LinuxMd:
                 return await act()
             except BusyError as error:
                 if loop.time() > deadline_s:
-                    raise BusyError(busy) from error
+                    raise BusyError(message) from error
             await asyncio.sleep(BUSY_RETRY_S)
 
 

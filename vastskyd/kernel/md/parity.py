@@ -7,10 +7,19 @@ kernel/call_client.py.
 import contextlib
 import os
 import time
+from functools import partial
 from pathlib import Path
 
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.md import add_leg, attributes, parity_members, portable, superblock, windows
+from vastskyd.kernel.md import (
+    add_leg,
+    attributes,
+    busy,
+    parity_members,
+    portable,
+    superblock,
+    windows,
+)
 from vastskyd.kernel.md.superblock import ArrayState
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
@@ -18,8 +27,6 @@ from vastskyd.ports.md import ParityGeometry
 
 _NEW_ARRAY = Path("/sys/module/md_mod/parameters/new_array")
 _LOG_OFFSET_BYTES = MIB
-_CONFINE_TRIES = 100
-_CONFINE_RETRY_S = 0.02
 
 
 def format_members(
@@ -165,12 +172,8 @@ def stop_scrub(array: str) -> None:
 
 
 def confine(array: str) -> None:
-    """Makes the next sync start paused. md is busy for a moment whenever it looks for work."""
-    for _ in range(_CONFINE_TRIES):
-        if windows.confine(attributes.directory(array)):
-            return
-        time.sleep(_CONFINE_RETRY_S)
-    raise BusyError(f"md is syncing {array}")
+    """Makes the next sync start paused."""
+    busy.retry(partial(windows.confine, attributes.directory(array)))
 
 
 def _expect_unused(devices: tuple[str, ...]) -> None:

@@ -8,10 +8,11 @@ import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.md import attributes
+from vastskyd.kernel.md import attributes, busy
 from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
 from vastskyd.model.units import SECTOR_BYTES
 from vastskyd.ports.md import CheckStatus
@@ -21,6 +22,10 @@ def start_check(array: str) -> None:
     """Starts a check. `array` is a kernel name, as in all functions here. sync_max is set to the
     array's end. md resets it to "max" only when a check gets there, which distinguishes a complete
     check from an interrupted one."""
+    busy.retry(partial(_start_check, array))
+
+
+def _start_check(array: str) -> None:
     directory = attributes.directory(array)
     action = sysfs.attribute(directory / "sync_action")
     whole = sysfs.size_bytes(sysfs.BLOCK / array) // SECTOR_BYTES

@@ -91,11 +91,15 @@ def forget_completion(md: Path) -> None:
         _set(md, "suspend_lo", 0)
 
 
-def confine(md: Path) -> bool:
-    """Makes the next sync start paused. Returns False if md is busy."""
+def confine(md: Path) -> None:
+    """Makes the next sync start paused. Fails with EBUSY if md is syncing."""
+    _set(md, "sync_min", 0)
+    _set(md, "sync_max", 0)
+
+
+def _try_to_confine(md: Path) -> bool:
     try:
-        _set(md, "sync_min", 0)
-        _set(md, "sync_max", 0)
+        confine(md)
     except OSError as error:
         if error.errno != errno.EBUSY:
             raise
@@ -125,7 +129,7 @@ def release(md: Path) -> None:
             _set(md, "suspend_hi", 0)
         if sysfs.attribute(md / "sync_action") in NO_SYNC:
             # md may have completed since `limit` was read.
-            safe = limit == sysfs.attribute(md / "sync_max") and confine(md)
+            safe = limit == sysfs.attribute(md / "sync_max") and _try_to_confine(md)
         else:
             _take_rate(md)
             safe = limit != "max" and _position(md) >= _number(md, "sync_max")
