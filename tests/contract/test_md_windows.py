@@ -2,7 +2,9 @@
 
 import asyncio
 import os
+import signal
 import time
+from pathlib import Path
 
 import pytest
 
@@ -47,9 +49,20 @@ def is_moving(stack: ParityStack) -> bool:
     return windows.is_moving(os.path.basename(stack.array))
 
 
-async def signal(stack: ParityStack, name: str) -> None:
+async def stop_in_a_window(stack: ParityStack) -> int:
+    """Stops the program while it holds writes, and returns its process ID. Between two windows it
+    holds none, and a signal takes effect only after its write to sysfs."""
     unit = windows.unit_name(os.path.basename(stack.array))
-    await aside(f"systemctl kill --kill-whom=main --signal={name} {unit}")
+    pid = int(await aside(f"systemctl show --property=MainPID --value {unit}"))
+    status = Path(f"/proc/{pid}/status")
+    async with asyncio.timeout(ALL_S):
+        while True:
+            await stack.until(lambda _: bool(held(stack)))
+            os.kill(pid, signal.SIGSTOP)
+            await stack.until(lambda _: "(stopped)" in status.read_text())
+            if held(stack):
+                return pid
+            os.kill(pid, signal.SIGCONT)
 
 
 async def rebuilding(world: World, geometry: ParityGeometry = LARGE) -> tuple[ParityStack, Leg]:
@@ -93,11 +106,11 @@ async def test_a_rebuild_stays_in_its_windows_and_writes_wait_briefly(world: Wor
 
 async def test_killing_the_program_resumes_writes_and_pauses_the_sync(world: World) -> None:
     stack, _ = await rebuilding(world)
-    await signal(stack, "STOP")
+    pid = await stop_in_a_window(stack)
     write = asyncio.ensure_future(stack.write(held(stack).stop - 4096))
     done, _ = await asyncio.wait([write], timeout=PAUSE_S)
     assert not done
-    await signal(stack, "KILL")
+    os.kill(pid, signal.SIGKILL)
     await asyncio.wait_for(write, ALL_S)
     paused = await stack.until(lambda array: array.paused)
     await asyncio.sleep(PAUSE_S)
