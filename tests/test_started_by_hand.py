@@ -15,7 +15,7 @@ NOBODY = 65534
 # The modules are read as root: nobody may not be let into their directory.
 AS_NOBODY = f"""
 import os, sys
-import vastskyd.program
+import vastskyd.command_line, vastskyd.config.files, vastskyd.program
 from vastskyd.__main__ import main
 os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY})
 sys.argv = ["vastskyd"]

@@ -18,13 +18,15 @@ from vastskyd.model.api import requests
 
 CTL = [sys.executable, "-c", "from vastskyd.cli.start import main; main()"]
 LIMIT_S = HANG_LIMIT_S
-# As in tests.dbus.somebody_else.
+# Imports its modules first, also the commands, because the other user may not be able to read them.
 PERSON = """
-import ctypes, os, sys
-from vastskyd.cli import client
+import ctypes, importlib, os, pkgutil, sys
+from vastskyd.cli import client, commands
 from vastskyd.cli import polkit_agent
 from vastskyd.cli.output import progress_bar
 from vastskyd.cli.main import main
+for module in pkgutil.walk_packages(commands.__path__, commands.__name__ + "."):
+    importlib.import_module(module.name)
 polkit_agent.PROGRAM = {agent!r}
 polkit_agent.REGISTER_S, polkit_agent.END_S = {register_s}, {end_s}
 os.setgid({uid}); os.setuid({uid})
