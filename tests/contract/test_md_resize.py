@@ -67,7 +67,7 @@ async def test_an_array_that_was_resized_is_assembled_again(stack: Stack) -> Non
 
 
 async def test_resize_directly_after_another_change(stack: Stack) -> None:
-    """md looks for work after each change, and counts as syncing meanwhile."""
+    """md runs a recovery check after each change, and counts as syncing meanwhile."""
     await stack.create(2, 2)
     md = stack.world.kernel.md
     await md.make_writable(stack.array)

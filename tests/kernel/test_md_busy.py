@@ -1,4 +1,4 @@
-"""Checks the changes that md refuses while it looks for work."""
+"""Checks the changes that md refuses while its recovery check is pending."""
 
 import errno
 import os

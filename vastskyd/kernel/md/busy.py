@@ -1,4 +1,4 @@
-"""Repeats the changes that md refuses while it looks for work.
+"""Retries the changes that md refuses while its recovery check is pending.
 
 After most changes of an array, md marks it as syncing until a worker has found nothing to do
 (drivers/md/md.c, md_check_recovery and md_start_sync, in Linux 7.3). `sync_action` can show "idle"
