@@ -4,7 +4,6 @@ import asyncio
 import os
 import signal
 import time
-from pathlib import Path
 
 import pytest
 
@@ -22,6 +21,7 @@ from tests.contract.parity_stack import (
 )
 from tests.contract.udev_fixtures import assert_left_alone
 from tests.contract.world import World
+from tests.waiting import process_state
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.md import arrays, attributes, mdadm, windows
 from vastskyd.model.errors import LateError
@@ -54,12 +54,11 @@ async def stop_in_a_window(stack: ParityStack) -> int:
     holds none, and a signal takes effect only after its write to sysfs."""
     unit = windows.unit_name(os.path.basename(stack.array))
     pid = int(await aside(f"systemctl show --property=MainPID --value {unit}"))
-    status = Path(f"/proc/{pid}/status")
     async with asyncio.timeout(ALL_S):
         while True:
             await stack.until(lambda _: bool(held(stack)))
             os.kill(pid, signal.SIGSTOP)
-            await stack.until(lambda _: "(stopped)" in status.read_text())
+            await stack.until(lambda _: process_state(pid) == "T")
             if held(stack):
                 return pid
             os.kill(pid, signal.SIGCONT)
