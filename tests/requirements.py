@@ -26,6 +26,11 @@ def require_root(purpose: str) -> None:
         pytest.skip(f"needs root to {purpose}")
 
 
+def require_loop_devices() -> None:
+    if os.geteuid() != 0 or not os.access("/dev/loop-control", os.W_OK):
+        pytest.skip("needs root and loop devices")
+
+
 def require_capability(number: int, purpose: str) -> None:
     """Root in an unprivileged container lacks most capabilities."""
     require_root(purpose)

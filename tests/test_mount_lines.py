@@ -1,17 +1,14 @@
 """Every documented fstab entry mounts its volume whenever the device appears."""
 
-import os
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from tests.requirements import require_program
+from tests.fstab_generator import generated
 
 TOP = Path(__file__).resolve().parents[1]
 PAGES = sorted([TOP / "README.md", *(TOP / "docs").rglob("*.md")])
-GENERATOR = "/usr/lib/systemd/system-generators/systemd-fstab-generator"
 LINES = sorted(
     line
     for page in PAGES
@@ -26,17 +23,11 @@ def test_each_entry_is_documented_once() -> None:
 
 @pytest.mark.parametrize("line", LINES)
 def test_the_device_wants_its_mount(tmp_path: Path, line: str) -> None:
-    fstab = tmp_path / "fstab"
-    fstab.write_text(f"{line}\n")
-    places = [tmp_path / name for name in ("normal", "early", "late")]
-    for place in places:
-        place.mkdir()
-    require_program(GENERATOR, "systemd")
-    subprocess.run([GENERATOR, *places], check=True, env=os.environ | {"SYSTEMD_FSTAB": str(fstab)})
+    units = generated(tmp_path, line)
     device = line.split(maxsplit=1)[0].removeprefix("/").replace("/", "-")
-    assert (places[0] / f"{device}.device.wants/srv-data.mount").is_symlink()
-    unit = (places[0] / "srv-data.mount").read_text()
+    assert (units / f"{device}.device.wants/srv-data.mount").is_symlink()
+    unit = (units / "srv-data.mount").read_text()
     assert f"What={line.split(maxsplit=1)[0]}\n" in unit
     if "x-systemd.requires=" in line:
-        assert (places[0] / "remote-fs.target.wants/srv-data.mount").is_symlink()
+        assert (units / "remote-fs.target.wants/srv-data.mount").is_symlink()
         assert re.search(r"^Requires=(vastsky-attach@data|vg-ours)\.service$", unit, re.M)

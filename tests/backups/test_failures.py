@@ -19,7 +19,7 @@ from msgspec.json import encode
 from msgspec.structs import replace
 
 from tests.backups.volume import PASSWORD, children, restic
-from tests.requirements import require_program
+from tests.requirements import require_loop_devices, require_program
 from tests.waiting import block_until, has_exited
 from vastskyd.backups import view
 from vastskyd.backups.pieces import plan
@@ -209,8 +209,7 @@ def test_backup_with_a_read_error_is_never_listed(volume, good, monkeypatch, not
 
 def test_block_device_that_stalls_is_not_mistaken_for_a_silent_target(volume):
     """The loop device is backed by another view, whose process is stopped for a while."""
-    if not Path("/dev/loop-control").exists():
-        pytest.skip("needs loop devices")
+    require_loop_devices()
     losetup = require_program("losetup", "mount")
     volume.size_bytes = 4 * MIB
     volume.fill()

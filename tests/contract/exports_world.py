@@ -16,10 +16,8 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Protocol
 
-import pytest
-
 from tests.free_port import free_port
-from tests.requirements import require_program
+from tests.requirements import require_loop_devices, require_program
 from tests.transports.authority import Authority
 from tests.transports.nbd_client import NbdClient, RefusedError
 from tests.transports.systemd import UNIT, ChildSystemd
@@ -202,8 +200,7 @@ async def qemu_world() -> AsyncIterator[QemuWorld]:
     # VASTSKY_QSD: another qemu-storage-daemon's command line, to try several versions.
     binary = tuple(os.environ.get("VASTSKY_QSD", "qemu-storage-daemon").split())
     require_program(binary[0], "qemu-system-common")
-    if os.geteuid() != 0 or not os.access("/dev/loop-control", os.W_OK):
-        pytest.skip("needs root and loop devices")
+    require_loop_devices()
     loops: list[str] = []
     # pytest's own directories are longer than a socket's name may be.
     with tempfile.TemporaryDirectory(prefix="vastsky") as name:

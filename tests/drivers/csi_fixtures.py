@@ -13,7 +13,12 @@ from pathlib import Path
 from typing import Any
 
 from tests.drivers.csi_client import call
-from tests.requirements import CAP_SYS_ADMIN, require_capability, require_program
+from tests.requirements import (
+    CAP_SYS_ADMIN,
+    require_capability,
+    require_loop_devices,
+    require_program,
+)
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.drivers.csi.__main__ import serve
 from vastskyd.drivers.csi.devices import Devices
@@ -43,6 +48,7 @@ def running_driver() -> Iterator[Driver]:
     """The driver has no network, and its mounts and loop devices disappear with it."""
     require_program("dbus-daemon", "dbus-daemon")
     require_capability(CAP_SYS_ADMIN, "mount file systems")
+    require_loop_devices()
     simulate = ("unshare", "--mount", "--net", sys.executable, "-m", "vastskyd", "--simulate", "--")
     with (
         tempfile.TemporaryDirectory() as folder,

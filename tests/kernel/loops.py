@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
+from tests.requirements import require_loop_devices
 
 _FLUSHES = 15  # Documentation/block/stat.rst
 
@@ -36,8 +36,7 @@ def loop_device(directory: Path, size_bytes: int, sector_bytes: int = 512) -> It
 
 @contextmanager
 def attached(image: Path, sector_bytes: int = 512) -> Iterator[str]:
-    if os.geteuid() != 0 or not os.access("/dev/loop-control", os.W_OK):
-        pytest.skip("needs root and loop devices")
+    require_loop_devices()
     with nobody_looks_for_one():
         made = subprocess.run(
             ["losetup", "--find", "--show", f"--sector-size={sector_bytes}", image],

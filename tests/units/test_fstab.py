@@ -1,17 +1,14 @@
 """What systemd makes of the lines for /etc/fstab that the documents give."""
 
-import os
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from tests.requirements import require_program
+from tests.fstab_generator import generated
 from vastskyd.cli.commands.volume.local_attach import leave, take
 
 ROOT = Path(__file__).resolve().parents[2]
-GENERATOR = "/usr/lib/systemd/system-generators/systemd-fstab-generator"
 PAGES = ("docs/man/vastsky-attach.7.md", "docs/guide/mounting.md")
 LINES = sorted(
     {
@@ -21,17 +18,6 @@ LINES = sorted(
         if re.match(r" *(/dev/vastsky/data) .*_netdev", line)
     }
 )
-
-
-def generated(tmp_path: Path, line: str) -> Path:
-    places = [tmp_path / each for each in ("normal", "early", "late")]
-    for place in places:
-        place.mkdir()
-    (tmp_path / "fstab").write_text(line + "\n")
-    environment = os.environ | {"SYSTEMD_FSTAB": str(tmp_path / "fstab"), "SYSTEMD_IN_INITRD": "0"}
-    require_program(GENERATOR, "systemd")
-    subprocess.run([GENERATOR, *places], env=environment, check=True, timeout=30)
-    return places[0]
 
 
 def test_documentation_has_fstab_lines() -> None:
