@@ -28,6 +28,7 @@ from vastskyd.kernel import direct_io
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.kernel.devicemapper import mirrors
 from vastskyd.manager.commands.dispatch import _digest
+from vastskyd.manager.state.access import unseal
 from vastskyd.manager.state.cluster_state import ClusterState, load
 from vastskyd.model.api.requests import AttachVolume, CreateVolume
 from vastskyd.model.cluster.parity import is_journal
@@ -147,7 +148,26 @@ def test_level_2_features_survive_in_records_and_disk_metadata(state: Path) -> N
     assert {e.volume_name for e in extents if is_journal(e.segment)} == {"raid5", "raid6"}
     assert "encrypted" in {e.volume_name for e in extents if e.key_id}
     assert any(e.pool.unzeroed for e in extents if e.pool)
-    assert any(e.settings.store for e in extents if e.settings)
+    key = records.the_cluster().sealing_key
+    settings = [e.settings or unseal(key, e.volume, e.set_revision, e.sealed) for e in extents]
+    assert any(each.store for each in settings if each)
+
+
+@since(3)
+def test_level_3_features_survive_in_records_and_disk_metadata(state: Path) -> None:
+    records = load(database(state / "manager.db"))
+    assert records.the_cluster().copies == 3
+    assert records.node("n5").rack == "b"
+    assert records.volume("standby").origin.every_s == 900
+    assert records.volume("original").backups[0].schedule.full_every_s == 7 * 86400
+    assert records.volume("compacted").pool is None
+    assert any(key.append_only for key in records.volume("media-index").store.keys)
+    (deferred,) = (each for each in records.volumes.values() if each.deleting)
+    assert [each.name for each in deferred.pool.snapshots] == ["kept"]
+    slots = [path.read_bytes() for path in (state / "disks").iterdir()]
+    extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
+    assert any(e.settings.origin for e in extents if e.settings)
+    assert any(e.settings.deleting for e in extents if e.settings)
 
 
 @all_releases

@@ -4,7 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from tests.manager.reconcile_fixtures import OTHER, new_context, statuses_of, two_heads, volume_of
-from tests.sim.fixtures.releases import LEVELS, as_release
+from tests.sim.fixtures.releases import as_release
+from tools.releases.history import RELEASES
 from vastskyd.manager.commands.copies import check_layout
 from vastskyd.manager.commands.managers import note_managers
 from vastskyd.manager.commands.placement import rebalance
@@ -41,7 +42,7 @@ FEATURES = {
 
 def report_of(release: str) -> NodeReportedState:
     members = RELEASE_REPORT | {"key_ids": (), "can_manage": False, "version": release}
-    members = as_release(members, release) if release in LEVELS else members
+    members = as_release(members, release) if release in RELEASES else members
     return NodeReportedState(boot_id="b", life="l", sequence=1, revision=7, **members)
 
 
@@ -55,7 +56,7 @@ def other_runs(context: PlanningContext, release: str) -> None:
     context.node_status[OTHER] = context.node_status[OTHER].with_report(report_of(release))
 
 
-@pytest.mark.parametrize("release", LEVELS)
+@pytest.mark.parametrize("release", RELEASES)
 def test_a_release_lacks_exactly_the_later_rows(release: str) -> None:
     later = tuple(each for each in Capability if each.row.release > release)
     assert missing_from(report_of(release)) == later
@@ -72,7 +73,9 @@ def test_names_without_a_flag_are_stable() -> None:
 
 
 def test_each_job_kind_that_an_older_manager_cannot_load_has_a_row() -> None:
-    added = {kind for kind, (level, _) in ADDED_JOB_KINDS.items() if level > LEVELS["0.3.0"]}
+    added = {
+        kind for kind, (level, _) in ADDED_JOB_KINDS.items() if level > RELEASES["0.3.0"].level
+    }
     assert added == {kind for each in Capability for kind in each.row.jobs}
 
 

@@ -3,11 +3,12 @@
 import re
 
 import pytest
+from botocore.exceptions import ClientError
 
 from tests.objects.program.process import run
 from tests.objects.s3.gateway import Gateway
 from tests.samples import lost, require_history, sample, since
-from tools.releases.history import run_python
+from tools.releases.history import RELEASES, run_python
 from tools.releases.samples import object_store
 from tools.releases.samples.text import unpack, unpack_directory
 from vastskyd.objects.program.directory import read_credentials
@@ -37,6 +38,14 @@ def test_store_of_the_release(version, index_url, tmp_path, request):
         name = {"Bucket": "versioned", "Key": marker["Key"]}
         s3.delete_object(**name, VersionId=marker["VersionId"])
         assert s3.get_object(**name)["Body"].read() == object_store.TWO_BLOCKS
+
+        if RELEASES[version].level > 2:
+            locked = s3.list_object_versions(**object_store.LOCKED)["Versions"]
+            assert len(locked) == 3
+            for each in locked:
+                name = {"Key": each["Key"], "VersionId": each["VersionId"]}
+                with pytest.raises(ClientError, match="AccessDenied"):
+                    s3.delete_object(**object_store.LOCKED, **name)
 
 
 @pytest.mark.long

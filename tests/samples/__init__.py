@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from tools.releases import history
@@ -30,7 +31,7 @@ def lost(old: Any, new: Any, where: str = "") -> Iterator[str]:
     elif isinstance(old, list) and isinstance(new, list | tuple) and len(old) == len(new):
         for number, (before, after) in enumerate(zip(old, new, strict=True)):
             yield from lost(before, after, f"{where}[{number}]")
-    elif old != new:
+    elif new not in (old, msgspec.to_builtins(old)):  # JSON has bytes in base64
         yield f"{where}: {old!r} is now {new!r}"
 
 

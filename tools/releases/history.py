@@ -22,6 +22,7 @@ RELEASES = {
     "0.2.0": Release("36b420aa5fd4c3d72cfc974974d5097a934dc190", level=0),
     "0.3.0": Release("67540157a90dde7076ac10fdf704ec5c2459c0e8", level=1),
     "0.4.0": Release("e11bdc2e8f3054c147c36d8aedb344836657a9f6", level=2),
+    "0.5.0": Release("ad83b0f182018a9628348e79f2edec9999a93c0d", level=3),
 }
 
 

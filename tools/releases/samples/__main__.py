@@ -30,6 +30,10 @@ def main(output: Path, scratch: Path) -> None:
         samples["volumes"] = volume_formats.export(captured.desired, scratch / "keys")
         samples["objects"] = object_store.export(scratch)
         samples["target"] = backup_target.export(scratch / "target")
+    if LEVEL > 2:
+        from . import drivers  # noqa: PLC0415 - not in 0.4.0
+
+        samples["drivers"] = drivers.export()
     output.mkdir(parents=True)
     for name, sample in samples.items():
         (output / f"{name}.json").write_text(to_json(sample) + "\n")

@@ -2,11 +2,13 @@
 
 import hashlib
 import json
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 from tests.objects.postgres import running_postgres
 from tests.objects.s3.gateway import PART_BYTES_MIN, Gateway
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.objects.program.directory import create_credentials
 
 from .text import pack, pack_directory
@@ -14,6 +16,7 @@ from .text import pack, pack_directory
 TWO_BLOCKS = b"0123456789" * 30_000
 PART = b"p" * PART_BYTES_MIN
 _VERSIONED = {"Bucket": "versioned"}
+LOCKED = {"Bucket": "locked"}
 
 
 def export(scratch: Path) -> dict[str, Any]:
@@ -32,6 +35,8 @@ def _store(directory: Path, index_url: str | None) -> dict[str, Any]:
         s3 = gateway.client()
         _create_buckets(s3)
         _put_objects(s3)
+        if LEVEL > 2:
+            _lock_objects(s3)
         answers = read(s3)
     create_credentials(gateway.directory)
     return {"files": pack_directory(gateway.directory), "answers": answers}
@@ -75,6 +80,23 @@ def _put_objects(s3: Any) -> None:
     s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
 
 
+def _lock_objects(s3: Any) -> None:
+    s3.create_bucket(**LOCKED, ObjectLockEnabledForBucket=True)
+    rule = {"DefaultRetention": {"Mode": "GOVERNANCE", "Years": 90}}
+    configuration = {"ObjectLockEnabled": "Enabled", "Rule": rule}
+    s3.put_object_lock_configuration(**LOCKED, ObjectLockConfiguration=configuration)
+    public = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
+    policy = {"Statement": [public | {"Resource": "arn:aws:s3:::locked/public/*"}]}
+    s3.put_bucket_policy(**LOCKED, Policy=json.dumps(policy))
+    until = datetime(2120, 1, 1, tzinfo=UTC)
+    for key, lock in {
+        "default": {},
+        "compliance": {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": until},
+        "held": {"ObjectLockLegalHoldStatus": "ON"},
+    }.items():
+        s3.put_object(**LOCKED, Key=key, Body=TWO_BLOCKS, **lock)
+
+
 def read(s3: Any) -> dict[str, Any]:
     """Returns the answers to requests that read everything, with digests in place of bodies."""
     answers = {}
@@ -91,6 +113,9 @@ def read(s3: Any) -> dict[str, Any]:
         call(f"get_bucket_{setting}", **_VERSIONED)
     for bucket in (each["Name"] for each in call("list_buckets")["Buckets"]):
         call("list_objects_v2", Bucket=bucket)
+        if bucket == LOCKED["Bucket"]:
+            call("get_object_lock_configuration", **LOCKED)
+            call("get_bucket_policy", **LOCKED)
         for each in call("list_object_versions", Bucket=bucket)["Versions"]:
             for method in ("get_object", "get_object_tagging", "get_object_acl"):
                 call(method, Bucket=bucket, Key=each["Key"], VersionId=each["VersionId"])

@@ -1,0 +1,34 @@
+"""The drivers find the volumes that those of an earlier release created."""
+
+from tests.requirements import require_program
+from tests.samples import sample, since
+from tests.sim.cluster import SimCluster
+from tools.releases.samples import drivers
+from vastskyd.model.api import requests
+from vastskyd.model.units import GIB
+from vastskyd.simulator import loop
+
+
+@since(3)
+def test_repeated_csi_calls_return_the_released_volumes(version):
+    released = sample(version, "drivers")["csi"]
+
+    async def body():
+        cluster = SimCluster(1, disk_bytes=GIB)
+        await cluster.enrol_all()
+        for each in released["volumes"]:
+            name, labels = each["name"], tuple(each["labels"])
+            options = {"size_bytes": each["size_bytes"], "shared": each["shared"]}
+            await cluster.do(requests.CreateVolume(name=name, labels=labels, **options))
+            for snapshot in each["snapshots"]:
+                await cluster.do(requests.CreateSnapshot(volume=name, name=snapshot))
+        assert await drivers.provision(cluster) == released["handles"]
+        assert await drivers.inventory(cluster) == released["volumes"]
+
+    loop.run(body())
+
+
+@since(3)
+def test_proxmox_disks_keep_their_names(version):
+    require_program("perl", "perl")
+    assert drivers.proxmox_names() == sample(version, "drivers")["proxmox"]
