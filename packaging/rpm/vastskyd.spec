@@ -1,5 +1,5 @@
 Name:           vastskyd
-Version:        0.5.0
+Version:        0.6.0
 Release:        1%{?dist}
 Summary:        Cluster block storage: self-healing mirrored volumes
 License:        GPL-2.0-or-later
@@ -292,6 +292,9 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
+* Wed Dec 30 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.6.0-1
+- Raise the peer protocol to level 4
+
 * Mon Dec 28 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.5.0-1
 - Read "From 0.4.0" in the upgrade guide: some fixes need a manual step
 - Fix the loss of acknowledged writes on shared volumes and clones with QEMU 10
