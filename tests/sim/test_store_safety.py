@@ -155,7 +155,7 @@ def test_a_deleted_volume_is_not_adopted() -> None:
             await cluster.do(requests.CreateSnapshot(volume=name, name="s"))
             await cluster.detach(name)
         index = (await cluster.do(requests.DeleteVolume(volume="i", when_unused=True))).subject
-        with pytest.raises(BusyError, match="deleted or replaced"):
+        with pytest.raises(BusyError, match="was deleted, and remains"):
             await cluster.start_job(
                 requests.AdoptStore(name="m", address="192.0.2.21/24", index=index, sets=("1=a",))
             )

@@ -9,13 +9,14 @@ from vastskyd.manager.features.backups.listing import list_backups
 from vastskyd.manager.features.objects.extension import OBJECTS
 from vastskyd.manager.features.objects.queries import query_store
 from vastskyd.manager.features.reclaim.extension import RECLAIM
+from vastskyd.manager.features.restrictions import RESTRICTED
 from vastskyd.manager.features.shares.extension import SHARES
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.record import Record
 from vastskyd.ports.peers import Peers
 
-EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM)
+EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM, RESTRICTED)
 
 JOB_TYPES: Final = dict(job_table.JOB_TYPES) | {
     kind: row for each in EXTENSIONS for kind, row in each.jobs.items()

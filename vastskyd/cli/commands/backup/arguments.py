@@ -46,7 +46,7 @@ def selected(client: "Client", names: tuple[str, ...], labels: tuple[str, ...]) 
         volumes = client.ask(requests.ListVolumes(labels=labels, brief=True), views.VolumeList)
         if not volumes.volumes:
             raise NotFoundError(f"no volume has the label {' and '.join(labels)}")
-        usable = (each.name for each in volumes.volumes if not (each.origin or each.deleting))
+        usable = (each.name for each in volumes.volumes if each.can_be_backed_up())
         found |= {name: False for name in usable if name not in found}
     return dict(sorted(found.items(), key=lambda each: not each[1]))
 

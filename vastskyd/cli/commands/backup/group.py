@@ -180,7 +180,7 @@ def status(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
         print_answer(ask, print_statuses, as_json=as_json, watch=watch)
         if not (volumes or as_json or watch):
             found = client.ask(requests.ListVolumes(brief=True), views.VolumeList).volumes
-            usable = (each for each in found if not (each.origin or each.deleting))
+            usable = (each for each in found if each.can_be_backed_up())
             names = [each.name for each in usable if not any(b.every_s for b in each.backups)]
             if names:
                 say(f"volumes without a backup schedule: {', '.join(names)}", err=True)

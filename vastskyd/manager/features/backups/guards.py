@@ -1,39 +1,30 @@
-"""Refuses the requests that would disturb a backup or a restore."""
+"""Explains why a backup or a restore rules out a request (see features/restrictions.py)."""
 
 from vastskyd.manager.features.backups.state import tasks_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_hosts, reported_hosts
 from vastskyd.manager.state.volumes import WAIT_HINT
-from vastskyd.model.api import requests
-from vastskyd.model.api.requests import ChangeRequest, SetManagers, VerifyBackups
+from vastskyd.model.api.requests import ChangeRequest, SetManagers
 from vastskyd.model.cluster.backups import Operation
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import BusyError, ConflictError
-from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.capabilities import Capability
 
-_FOR_STANDBYS = (
-    requests.DeleteVolume, requests.PromoteVolume, requests.RenameVolume, requests.SetCopies,
-    requests.SetLabels, requests.SetLayout, requests.SetVolumeClass, requests.SetVolumeTransport,
-    requests.UpdateStandby,
-)  # fmt: skip
 
-
-def check_backups(context: PlanningContext, request: ChangeRequest) -> None:
+def check_managers(context: PlanningContext, request: ChangeRequest) -> None:
     if isinstance(request, SetManagers) and context.records.backup_targets:
         check_hosts(context, Capability.BACKUPS, reported_hosts(context, request.managers))
-    text = "" if isinstance(request, VerifyBackups) else getattr(request, "volume", "")
-    volume = context.records.volumes.get(VolumeId(text)) or context.records.volume_named(text)
-    origin = None if volume is None else volume.origin
-    if volume is not None and volume.restoring and not (origin and (origin.backup or origin.error)):
-        raise _being_restored(context, volume)
-    if volume and origin and not isinstance(request, _FOR_STANDBYS):
-        if not origin.backup:
-            raise interrupted(volume)
-        raise ConflictError(
-            f"volume {volume.name} is a standby volume",
-            hint=f"to use it, end its updates: `vastskyctl volume promote {volume.name}`",
-        )
+
+
+def not_promoted(_context: PlanningContext, volume: Volume) -> ConflictError | None:
+    if volume.origin is None:
+        return None
+    if not volume.origin.backup:
+        return interrupted(volume)
+    return ConflictError(
+        f"volume {volume.name} is a standby volume",
+        hint=f"to use it, end its updates: `vastskyctl volume promote {volume.name}`",
+    )
 
 
 def interrupted(volume: Volume) -> ConflictError:
@@ -44,7 +35,9 @@ def interrupted(volume: Volume) -> ConflictError:
     )
 
 
-def _being_restored(context: PlanningContext, volume: Volume) -> ConflictError:
+def being_restored(context: PlanningContext, volume: Volume) -> ConflictError | None:
+    if not volume.restoring or (volume.origin and (volume.origin.backup or volume.origin.error)):
+        return None
     for task in tasks_of(context, volume.id):
         return ConflictError(
             f"volume {volume.name} is being restored",
@@ -57,13 +50,17 @@ def _being_restored(context: PlanningContext, volume: Volume) -> ConflictError:
     )
 
 
-def check_not_backed_up(context: PlanningContext, volume: Volume) -> None:
-    """Raises BusyError during a manual backup, which may be meant as the volume's last one."""
-    if volume.restoring:
-        raise BusyError(f"volume {volume.name} is being updated", hint=f"{WAIT_HINT}, or cancel it")
+def being_updated(_context: PlanningContext, volume: Volume) -> BusyError | None:
+    message, hint = f"volume {volume.name} is being updated", f"{WAIT_HINT}, or cancel it"
+    return BusyError(message, hint=hint) if volume.restoring else None
+
+
+def being_backed_up(context: PlanningContext, volume: Volume) -> BusyError | None:
+    """Only a manual backup counts, because it may be meant as the volume's last one."""
     for task in tasks_of(context, volume.id):
         if task.work.operation is Operation.BACK_UP and task.work.keep is None:
-            raise BusyError(
+            return BusyError(
                 f"volume {volume.name} is being backed up to {task.work.target}",
                 hint=f"wait for it with `vastskyctl job wait {task.id}`, or cancel it",
             )
+    return None

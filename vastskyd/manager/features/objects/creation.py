@@ -233,13 +233,11 @@ def _numbered(texts: tuple[str, ...]) -> list[tuple[int, str]]:
 def _adopted(context: PlanningContext, text: str, name: str) -> Volume:
     """Returns the volume under its name in the store."""
     volume = context.records.volume(text)
-    if volume.serving or volume.user_attachment() or volume.restoring or volume.origin:
+    if volume.serving or volume.user_attachment():
         raise BusyError(
             f"volume {volume.name} is in use, or is named twice",
-            hint="it must be detached, completely restored or promoted, and not served",
+            hint="it must be detached, and not served",
         )
-    if volume.deleting or volume.replaces:
-        raise BusyError(f"volume {volume.name} is being deleted or replaced", hint="name another")
     if volume.for_guest or volume.shared:
         raise ConflictError(
             f"volume {volume.name} is a guest disk or is shared, unlike the volumes of a store",

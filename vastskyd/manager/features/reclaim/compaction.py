@@ -20,13 +20,7 @@ from vastskyd.manager.state.pools import allocated, is_thin, pool_report, thin_d
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.manager.state.volumes import WAIT_HINT, check_detached
-from vastskyd.model.api.requests import (
-    AttachVolume,
-    ChangeRequest,
-    CloneVolume,
-    CompactVolume,
-    DeleteVolume,
-)
+from vastskyd.model.api.requests import CloneVolume, CompactVolume
 from vastskyd.model.api.views import VolumeView
 from vastskyd.model.cluster.backups import BackupPlan
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -72,15 +66,19 @@ def _check_source(context: PlanningContext, source: Volume) -> None:
         raise BusyError(f"volume {name} is being repaired, changed or read", hint=WAIT_HINT)
 
 
-def check_prepared(context: PlanningContext, volume: Volume, request: ChangeRequest) -> None:
-    """Keeps the source and its clone unchanged until it is certain which of them remains."""
-    clone = context.records.volume_named(_PREFIX + volume.id) or volume
-    if clone.replaces and not (clone is volume and isinstance(request, DeleteVolume)):
-        message = f"the compaction of volume {clone.replaces.name} is being prepared"
-        hint = "try again shortly, or cancel its job: `vastskyctl job list --running` shows it"
-        raise (BusyError if isinstance(request, AttachVolume) else ConflictError)(
-            message, hint=hint
-        )
+def being_replaced(context: PlanningContext, source: Volume) -> ConflictError | None:
+    """Finds the clone by its name, which does not depend on the source's record being current."""
+    clone = context.records.volume_named(_PREFIX + source.id)
+    return None if clone is None else being_prepared(context, clone)
+
+
+def being_prepared(_context: PlanningContext, clone: Volume) -> ConflictError | None:
+    if clone.replaces is None:
+        return None
+    return ConflictError(
+        f"the compaction of volume {clone.replaces.name} is being prepared",
+        hint="try again shortly, or cancel its job: `vastskyctl job list --running` shows it",
+    )
 
 
 def replace_sources(context: PlanningContext) -> None:
@@ -92,7 +90,7 @@ def replace_sources(context: PlanningContext) -> None:
             is_final = source is None or is_recorded(context, source.segments[0])
             renamed = _with_final_name(context.records, clone, name)
             context.records.put(replace(renamed, replaces=None) if is_final else renamed)
-        elif source.user_attachment():  # an object store has adopted it
+        elif source.user_attachment():  # an older manager has let a store adopt it
             abandon_clone(context, clone, BusyError(f"volume {name} was attached meanwhile"))
         elif is_mapped(context, clone) and all(_is_stored(context, s) for s in clone.segments):
             scheduled = (each for each in source.backups if each.schedule)

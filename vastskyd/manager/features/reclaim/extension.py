@@ -11,7 +11,6 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension, Phase
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Volume
-from vastskyd.model.errors import ConflictError
 
 
 def _is_unused(volume: Volume) -> bool:
@@ -23,24 +22,6 @@ def _is_unused(volume: Volume) -> bool:
 def delete_unused(context: PlanningContext) -> None:
     for volume in filter(_is_unused, context.volumes()):
         delete_detached(context, volume)
-
-
-def _check_request(context: PlanningContext, request: requests.ChangeRequest) -> None:
-    """Limits a deleted volume to the requests that use, protect or delete its remaining data."""
-    if volume := context.records.find_volume(getattr(request, "volume", "")):
-        compaction.check_prepared(context, volume, request)
-    match request, volume:
-        case requests.DeleteVolume() | requests.DeleteSnapshot() | requests.VerifyBackups(), _:
-            pass
-        case requests.AttachVolume(force=True) | requests.DetachVolume() | requests.SetCopies(), _:
-            pass
-        case requests.CloneVolume(snapshot=snapshot), _ if snapshot:
-            pass
-        case _, Volume(deleting=True, name=name):
-            raise ConflictError(
-                f"volume {name} was deleted, and remains only for its snapshots and clones",
-                hint=f"to use a snapshot, clone it: `vastskyctl volume clone {name}@SNAPSHOT NEW`",
-            )
 
 
 def _finish_recovery(records: Transaction) -> Iterator[str]:
@@ -62,6 +43,5 @@ RECLAIM = Extension[PlanningContext](
     has_work=lambda _, volume: _is_unused(volume) or volume.replaces is not None,
     volume_view=compaction.volume_view,
     notes=compaction.suggestions,
-    check_request=_check_request,
     finish_recovery=_finish_recovery,
 )

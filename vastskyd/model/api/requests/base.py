@@ -42,6 +42,10 @@ class ChangeRequest(UserRequest, kw_only=True):
     retry. Reusing a key for a different request is a `Conflict`."""
     asked_by: str = ""
 
+    def named_volumes(self) -> tuple[str, ...]:
+        """Returns the names or ids of the existing volumes that the request would use or change."""
+        return (self.volume,) if hasattr(self, "volume") else ()
+
 
 class Paged(UserRequest, kw_only=True):
     """Base of the requests that return one page of a list."""

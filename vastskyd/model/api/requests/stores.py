@@ -71,6 +71,9 @@ class AdoptStore(NewStore, kw_only=True):
     sets: tuple[str, ...]
     """A set as ID=VOLUME, with the id that it had in the original store."""
 
+    def named_volumes(self) -> tuple[str, ...]:
+        return (self.index, *(each.partition("=")[2] for each in self.sets))
+
 
 class StoreRequest(JobRequest):
     """Base of the requests that change a store."""

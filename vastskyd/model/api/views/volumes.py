@@ -326,6 +326,9 @@ class VolumeView(Record):
     deleting: bool = False
     """Whether the volume was deleted, and remains only for its snapshots and clones."""
 
+    def can_be_backed_up(self) -> bool:
+        return not (self.origin or self.deleting)
+
 
 class ServedAt(Record):
     """The connection settings of a volume's iSCSI target."""

@@ -1,0 +1,101 @@
+"""Lists the states that restrict the use of a volume, and refuses the requests they rule out."""
+
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+
+from vastskyd.manager.features.backups import guards as backups
+from vastskyd.manager.features.objects import guards as stores
+from vastskyd.manager.features.reclaim import compaction
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.extension import Extension
+from vastskyd.model.api import requests as r
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.errors import BusyError, ConflictError, VastskyError
+
+_Allows = Callable[[r.ChangeRequest], bool]
+
+
+class Restriction(msgspec.Struct, frozen=True):
+    """A state of a volume in which only some requests may name it."""
+
+    error: Callable[[PlanningContext, Volume], VastskyError | None]
+    """Returns the refusal if the volume is in this state."""
+    allows: _Allows
+    prevents_deletion: bool = False
+    """Whether it also refuses to delete the volume with its share, set or object store."""
+    busy_for: tuple[type[r.ChangeRequest], ...] = (r.AdoptStore,)
+    """The requests that get the error as a BusyError."""
+
+
+def _only(*kinds: type[r.ChangeRequest]) -> _Allows:
+    return lambda request: isinstance(request, kinds)
+
+
+def _all_but(*kinds: type[r.ChangeRequest]) -> _Allows:
+    return lambda request: not isinstance(request, kinds)
+
+
+def _concerns_remaining_data(request: r.ChangeRequest) -> bool:
+    """Returns whether the request uses, protects or deletes what remains of a deleted volume."""
+    if isinstance(request, r.AttachVolume):
+        return request.force
+    if isinstance(request, r.CloneVolume):
+        return bool(request.snapshot)
+    kinds = (r.DeleteSnapshot, r.DeleteVolume, r.DetachVolume, r.SetCopies, r.VerifyBackups)
+    return isinstance(request, kinds)
+
+
+def _deleted(_context: PlanningContext, volume: Volume) -> ConflictError | None:
+    message = f"volume {volume.name} was deleted, and remains only for its snapshots and clones"
+    hint = f"to use a snapshot, clone it: `vastskyctl volume clone {volume.name}@SNAPSHOT NEW`"
+    return ConflictError(message, hint=hint) if volume.deleting else None
+
+
+RESTRICTIONS: Final = (
+    Restriction(backups.being_restored, _only(r.VerifyBackups)),
+    Restriction(
+        backups.not_promoted,
+        _only(
+            r.DeleteVolume, r.PromoteVolume, r.RenameVolume, r.SetCopies, r.SetLabels, r.SetLayout,
+            r.SetVolumeClass, r.SetVolumeTransport, r.UpdateStandby, r.VerifyBackups,
+        ),
+    ),
+    Restriction(backups.being_updated, _all_but(r.DeleteVolume), prevents_deletion=True),
+    Restriction(backups.being_backed_up, _all_but(r.DeleteVolume), prevents_deletion=True),
+    Restriction(
+        stores.in_store,
+        _all_but(
+            r.CompactVolume, r.DeleteVolume, r.RenameVolume, r.ServeMount, r.ServeVolume,
+            r.ShareVolume, r.StopServing,
+        ),
+    ),
+    Restriction(stores.in_attached_store, _all_but(r.RollBackVolume)),
+    # The source and its clone stay unchanged until it is certain which of them remains.
+    Restriction(compaction.being_replaced, _only(), busy_for=(r.AdoptStore, r.AttachVolume)),
+    Restriction(
+        compaction.being_prepared, _only(r.DeleteVolume), busy_for=(r.AdoptStore, r.AttachVolume)
+    ),
+    Restriction(_deleted, _concerns_remaining_data),
+)  # fmt: skip
+"""The first row that refuses a request determines the error."""
+
+
+def _check_request(context: PlanningContext, request: r.ChangeRequest) -> None:
+    for volume in filter(None, map(context.records.find_volume, request.named_volumes())):
+        for row in RESTRICTIONS:
+            if not row.allows(request) and (error := row.error(context, volume)):
+                is_busy = isinstance(request, row.busy_for)
+                raise BusyError(error.message, hint=error.hint) if is_busy else error
+
+
+def _check_deletion(context: PlanningContext, volume: Volume) -> None:
+    for row in RESTRICTIONS:
+        if row.prevents_deletion and (error := row.error(context, volume)):
+            raise error
+
+
+RESTRICTED = Extension[PlanningContext](
+    check_request=_check_request, check_deletion=_check_deletion
+)
