@@ -27,6 +27,11 @@ const CANCEL_EFFECTS = {
     verify: _("The backups are not affected."),
     prune: _("Data that was already deleted is not restored."),
     target: _("The target is not added or changed."),
+    compact: _("The volume is not affected."),
+    drain: _("Data that has moved stays where it is."),
+    grow: _("The volume keeps its size."),
+    maintain: _("The host returns to normal operation."),
+    manage: _("The previous managers are restored."),
 };
 
 export const jobsCard = jobs => jobs.length > 0 && card(_("Running jobs"), { key: "jobs" },

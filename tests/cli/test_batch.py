@@ -10,7 +10,7 @@ from tests.cli.conftest import CHANGED, Run
 from tests.cli.terminal_fixtures import Terminal
 from tests.dbus.fake_cluster import FakeCluster, job
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
@@ -204,6 +204,27 @@ def test_all_jobs_start_before_the_first_wait(
     assert begun == [2, 2]
     done = run("disk", "retire", A, B, "--no-wait")
     assert done.stdout.count("has started") == 2
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_cancellable"),
+    [(JobKind.CREATE, True), (JobKind.RETIRE, True), (JobKind.ENROL, False)],
+)
+def test_interrupted_wait_says_how_to_cancel(
+    run: Run,
+    cluster: FakeCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    kind: JobKind,
+    is_cancellable: bool,
+) -> None:
+    def wait(*_: object, quiet: bool) -> Job:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("vastskyd.cli.job_wait._wait", wait)
+    cluster.steps = [job(kind=kind)]
+    printed = run("volume", "create", "new", "1G").stderr
+    assert "vastskyctl job wait" in printed
+    assert ("vastskyctl job cancel" in printed) == is_cancellable
 
 
 def test_hint_of_a_running_job_is_printed_once(run: Run, cluster: FakeCluster) -> None:

@@ -14,7 +14,7 @@ from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.validation import validate, validate_names
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import KINDS, Job, JobState
 from vastskyd.model.errors import DeniedError, UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
@@ -26,10 +26,6 @@ WAIT_S = 20.0  # the manager answers earlier if the job has changed
 QUICK_S = 0.5  # no progress bar for shorter jobs
 PAUSE_S = 0.2
 RECONNECT_S = 60.0  # long enough for the manager or vastskyd to restart
-_CANCELLABLE = (
-    JobKind.TARGET, JobKind.BACKUP, JobKind.RESTORE, JobKind.VERIFY, JobKind.PRUNE, JobKind.DRAIN,
-    JobKind.REBALANCE, JobKind.RELOCATE, JobKind.MANAGE,
-)  # fmt: skip
 
 
 def start_job(
@@ -236,7 +232,7 @@ def wait_visibly(
         for each in running or (job,):
             text = f"job {each.id} continues; to wait for it: `vastskyctl job wait {each.id}`"
             say(text, err=True)
-            if each.kind in _CANCELLABLE:
+            if not KINDS[each.kind].refusal:
                 say(f"to stop it: `vastskyctl job cancel {each.id}`", err=True)
         raise
 

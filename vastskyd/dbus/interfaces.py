@@ -9,7 +9,7 @@ from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef
 from vastskyd.dbus.polkit_actions import Action
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.statistics import ShowStatistics
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import KINDS, Job, JobState, Trait
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
@@ -605,9 +605,6 @@ ATTACHMENT = Interface(
     ),
 )  # fmt: skip
 
-_DISK_JOBS = (JobKind.ENROL, JobKind.RETIRE)
-_CLUSTER_JOBS = (JobKind.REBALANCE, JobKind.MANAGE, JobKind.TARGET, JobKind.VERIFY, JobKind.PRUNE)
-
 
 def _progress(job: Job) -> float:
     if job.total_bytes:
@@ -616,10 +613,11 @@ def _progress(job: Job) -> float:
 
 
 def _object_paths(job: Job) -> list[str]:
-    if job.kind in _CLUSTER_JOBS:
+    traits = KINDS[job.kind].traits
+    if Trait.OF_CLUSTER in traits:
         return [ROOT]
-    kind = Kind.DISK if job.kind in _DISK_JOBS else Kind.VOLUME
-    kind = Kind.NODE if job.kind is JobKind.MAINTAIN else kind
+    kind = Kind.DISK if Trait.OF_DISK in traits else Kind.VOLUME
+    kind = Kind.NODE if Trait.OF_NODE in traits else kind
     return [ObjectRef(kind, job.subject).path]
 
 

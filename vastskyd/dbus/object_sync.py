@@ -9,7 +9,7 @@ from vastskyd.dbus.exported_objects import ExportedObjects
 from vastskyd.dbus.job_objects import JobTracker
 from vastskyd.dbus.object_paths import Kind, ObjectRef, ref_of
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import CLONE_JOBS, Job, JobKind
+from vastskyd.model.cluster.jobs import KINDS, Job, Trait
 from vastskyd.model.errors import VastskyError
 
 log = logging.getLogger(__name__)
@@ -20,7 +20,6 @@ _POLL_S = 5.0
 _IDLE_POLL_S = 60.0
 FIRST_POLL_S = 5.0  # time for the session with the manager to begin
 _TICK_S = 10.0  # the update interval when nothing changes on this host
-_VOLUME_JOBS = (JobKind.REBUILD, JobKind.SCRUB, JobKind.CHANGE, *CLONE_JOBS)
 
 
 class ObjectSync:
@@ -88,7 +87,8 @@ def _is_own(job: Job, view: views.LocalView) -> bool:
     Jobs started here are exported at once, and need to be found only after a restart of vastskyd.
     """
     attached = any(volume.id == job.subject for volume in view.volumes)
-    return (attached and job.kind in _VOLUME_JOBS) or job.started_by.endswith(f" on {view.node}")
+    is_here = attached and Trait.ON_HEAD in KINDS[job.kind].traits
+    return is_here or job.started_by.endswith(f" on {view.node}")
 
 
 def _poll_interval_s(view: views.LocalView) -> float:

@@ -1,4 +1,4 @@
-"""Defines each kind of job of the block layer."""
+"""Lists the functions for each kind of job of the block layer."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -22,53 +22,28 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType, Phase
 from vastskyd.model.cluster.jobs import JobKind
 
-DELETE_REFUSAL: Final = "a deletion cannot be cancelled"
-
 JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
-    JobKind.ENROL: JobType(
-        progress.enrol_progress,
-        "an enrolment cannot be cancelled: its host may have started writing",
-    ),
+    JobKind.ENROL: JobType(progress.enrol_progress),
     JobKind.RETIRE: JobType(retirement_progress, cancel_retirement, follow_retirement, Phase.LEGS),
     JobKind.CREATE: JobType(of_volume(progress.create_progress), jobs.cancel_create),
-    JobKind.DELETE: JobType(of_volume(progress.delete_progress), DELETE_REFUSAL),
+    JobKind.DELETE: JobType(of_volume(progress.delete_progress)),
     JobKind.ATTACH: JobType(of_volume(progress.attachment_progress), jobs.cancel_attach),
     JobKind.DETACH: JobType(
-        of_volume(progress.attachment_progress),
-        "a detach cannot be cancelled: its head may have started; attach it again",
-        refuse_detach,
-        Phase.ATTACHMENTS,
+        of_volume(progress.attachment_progress), follow=refuse_detach, phase=Phase.ATTACHMENTS
     ),
-    JobKind.REBUILD: JobType(
-        of_volume(progress.rebuild_progress),
-        "a rebuild cannot be cancelled: it would start again while a leg is missing",
-    ),
+    JobKind.REBUILD: JobType(of_volume(progress.rebuild_progress)),
     JobKind.SCRUB: JobType(of_volume(progress.scrubbing_progress), jobs.cancel_scrubbing),
-    JobKind.CHANGE: JobType(
-        of_volume(progress.copy_progress),
-        "a change cannot be cancelled; to revert it, set the previous"
-        " layout and number of copies or legs again",
-    ),
+    JobKind.CHANGE: JobType(of_volume(progress.copy_progress)),
     JobKind.REBALANCE: JobType(progress.move_progress, cancel_moves),
     JobKind.RELOCATE: JobType(progress.move_progress, cancel_moves),
     JobKind.GROW: JobType(
         of_volume(progress.grow_progress), jobs.cancel_growth, follow_growth, Phase.VOLUMES
     ),
     JobKind.SNAPSHOT: JobType(
-        of_volume(progress.snapshot_progress),
-        "a snapshot cannot be cancelled, but it can be deleted",
-        follow_snapshot_job,
-        Phase.VOLUMES,
+        of_volume(progress.snapshot_progress), follow=follow_snapshot_job, phase=Phase.VOLUMES
     ),
-    JobKind.CLONE: JobType(
-        of_volume(progress.copy_progress),
-        "copying a clone cannot be cancelled; delete the clone instead",
-    ),
-    JobKind.NODE: JobType(
-        node_progress,
-        "a change of a node cannot be cancelled; set the previous rack and roles again",
-        follow_node,
-    ),
+    JobKind.CLONE: JobType(of_volume(progress.copy_progress)),
+    JobKind.NODE: JobType(node_progress, follow=follow_node),
     JobKind.MAINTAIN: JobType(progress.maintain_progress, jobs.cancel_maintenance),
     JobKind.MANAGE: JobType(lambda context, _: (0, change_progress(context)), cancel_change),
 }

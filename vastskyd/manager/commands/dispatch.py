@@ -21,7 +21,7 @@ from vastskyd.model.api.requests import (
     Token,
 )
 from vastskyd.model.api.views import ServedAt
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import KINDS, Job, JobState, Trait
 from vastskyd.model.cluster.manager_records import Remembered
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import JobId
@@ -33,11 +33,6 @@ REMEMBERED_MAX = 1000
 REMEMBERED_S = 86_400.0
 _KEY_LENGTH_MAX = 128
 _ASKED_BY_LENGTH_MAX = 128
-# Such a job does no work itself: it waits until the hosts have applied the records.
-_WAITING = (
-    JobKind.SHARE, JobKind.STORE, JobKind.ATTACH, JobKind.SNAPSHOT, JobKind.CHANGE, JobKind.NODE,
-    JobKind.RELOCATE,
-)  # fmt: skip
 
 
 def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Record:
@@ -56,7 +51,7 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
     if isinstance(answer, JobStarted) and answer.job.id not in jobs:
         answer = JobStarted(job=msgspec.structs.replace(answer.job, started_by=user))
         records.put(answer.job)
-        if answer.job.state is not JobState.RUNNING or answer.job.kind in _WAITING:
+        if answer.job.state is not JobState.RUNNING or Trait.WAITS in KINDS[answer.job.kind].traits:
             changed.discard("jobs")
     if isinstance(answer, Done | JobStarted | ServedAt):
         answer = msgspec.structs.replace(answer, changed=bool(changed))

@@ -13,7 +13,7 @@ from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.pools import is_growing
 from vastskyd.manager.state.uses import has_devices
 from vastskyd.model.api.requests import CancelJob, ResumeNode
-from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.jobs import KINDS, Job, JobState
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import CancelledError, ConflictError, NotFoundError
 from vastskyd.model.ids import NodeId, VolumeId
@@ -34,8 +34,8 @@ def cancel_job(context: PlanningContext, request: CancelJob) -> None:
             hint=f"`vastskyctl job show {job.id}` shows its result",
         )
     cancel = context.job_types[job.kind].cancel
-    if isinstance(cancel, str):
-        raise ConflictError(cancel)
+    if cancel is None:
+        raise ConflictError(KINDS[job.kind].refusal)
     cancel(context, job)
 
 

@@ -4,7 +4,7 @@ import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import ChangeRequest, DeleteVolume
-from vastskyd.model.cluster.jobs import CLONE_JOBS, JobKind, JobState
+from vastskyd.model.cluster.jobs import JobKind, JobState, Trait, kinds_with
 from vastskyd.model.cluster.pools import StepKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import BusyError, ConflictError, from_code
@@ -13,16 +13,7 @@ from vastskyd.model.errors import BusyError, ConflictError, from_code
 def delete_detached(context: PlanningContext, volume: Volume) -> None:
     """Deletes the volume, and fails the jobs that were working on it."""
     drop_volume(context, volume)
-    for job in context.running_jobs(
-        JobKind.CREATE,
-        JobKind.REBUILD,
-        JobKind.SCRUB,
-        JobKind.CHANGE,
-        JobKind.GROW,
-        JobKind.SNAPSHOT,
-        *CLONE_JOBS,
-        subject=volume.id,
-    ):
+    for job in context.running_jobs(*kinds_with(Trait.ENDS_WITH_VOLUME), subject=volume.id):
         context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))
     context.event(Severity.INFO, "volume-deleted", volume.id, f"volume {volume.name} is deleted")
 

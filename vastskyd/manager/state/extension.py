@@ -46,9 +46,9 @@ class JobType(msgspec.Struct, Generic[C], frozen=True):
     """The functions for the running jobs of one kind. manager/job_table.py has examples."""
 
     progress: Callable[[C, Job], Progress]
-    cancel: Callable[[C, Job], None] | str
-    """Stops the work and fails the job with CancelledError, or raises ConflictError. A string is
-    the refusal for a kind that can never be cancelled."""
+    cancel: Callable[[C, Job], None] | None = None
+    """Stops the work and fails the job with CancelledError, or raises ConflictError. None if the
+    kind has a `refusal` in model/cluster/jobs.py."""
     follow: Callable[[C, Job], None] | None = None
     """Advances or ends the job; a VastskyError fails it. None if a rule ends the job as part of
     its other work."""

@@ -1,7 +1,7 @@
 """Defines jobs: long-running operations that the manager stores and reports."""
 
 from collections.abc import Mapping
-from enum import StrEnum
+from enum import Flag, StrEnum, auto
 from typing import ClassVar, Final
 
 import msgspec
@@ -41,33 +41,97 @@ class JobKind(StrEnum):
     PRUNE = "prune"  # a backup is deleted, or the weekly prune and partial check run
 
 
-CLONE_JOBS: Final = (JobKind.CLONE, JobKind.COMPACT)
+class Trait(Flag):
+    """What other code needs to know about a kind of job. Its subject is a volume by default."""
 
-ADDED_JOB_KINDS: Final = {
-    JobKind.CHANGE: (1, JobKind.REBUILD),
-    JobKind.GROW: (1, JobKind.CREATE),
-    JobKind.SNAPSHOT: (1, JobKind.CREATE),
-    JobKind.CLONE: (1, JobKind.REBUILD),
-    JobKind.MAINTAIN: (1, JobKind.RETIRE),
-    JobKind.MANAGE: (1, JobKind.RETIRE),
-    JobKind.NODE: (3, JobKind.RETIRE),
-    JobKind.REBALANCE: (2, JobKind.RETIRE),
-    JobKind.RELOCATE: (2, JobKind.REBUILD),
-    JobKind.SHARE: (2, JobKind.CREATE),
-    JobKind.STORE: (2, JobKind.CREATE),
-    JobKind.REVOKE: (2, JobKind.CREATE),
-    JobKind.DRAIN: (2, JobKind.RETIRE),
-    JobKind.TARGET: (2, JobKind.CREATE),
-    JobKind.BACKUP: (2, JobKind.CREATE),
-    JobKind.RESTORE: (2, JobKind.CREATE),
-    JobKind.PROMOTE: (3, JobKind.CREATE),
-    JobKind.VERIFY: (2, JobKind.SCRUB),
-    JobKind.PRUNE: (2, JobKind.SCRUB),
-    JobKind.COMPACT: (3, JobKind.REBUILD),
-}
-"""The job kinds that older releases do not support, each with the level that introduced it and the
-kind that older releases receive instead.
-"""
+    NONE = 0
+    OF_DISK = auto()
+    OF_NODE = auto()
+    OF_CLUSTER = auto()
+    WAITS = auto()
+    """It only waits until the hosts have applied the records, so starting it is not a change."""
+    ENDS_WITH_VOLUME = auto()
+    """It fails when its volume is deleted. Other kinds prevent that, or end by their own rule."""
+    ON_HEAD = auto()
+    """Its volume's head reads or copies the data, and exports the job on D-Bus."""
+    CLONES = auto()
+    """It fills a new volume from a source."""
+
+
+class KindRow(msgspec.Struct, frozen=True):
+    """The facts about a kind of job. Its functions are in manager/job_table.py or in a feature."""
+
+    traits: Trait = Trait.NONE
+    added: tuple[int, JobKind] | None = None
+    """The level that introduced the kind, and the kind that older releases receive instead."""
+    refusal: str = ""
+    """Why such a job can never be cancelled; empty if it can."""
+
+
+_COPIES = Trait.ENDS_WITH_VOLUME | Trait.ON_HEAD
+_STORED = "the store's settings are stored already; revert the change instead"
+
+KINDS: Final[Mapping[JobKind, KindRow]] = {
+    JobKind.ENROL: KindRow(
+        Trait.OF_DISK, refusal="an enrolment cannot be cancelled: its host may have started writing"
+    ),
+    JobKind.RETIRE: KindRow(Trait.OF_DISK),
+    JobKind.CREATE: KindRow(Trait.ENDS_WITH_VOLUME),
+    JobKind.DELETE: KindRow(refusal="a deletion cannot be cancelled"),
+    JobKind.ATTACH: KindRow(Trait.WAITS),
+    JobKind.DETACH: KindRow(
+        refusal="a detach cannot be cancelled: its head may have started; attach it again"
+    ),
+    JobKind.REBUILD: KindRow(
+        _COPIES,
+        refusal="a rebuild cannot be cancelled: it would start again while a leg is missing",
+    ),
+    JobKind.SCRUB: KindRow(_COPIES),
+    JobKind.CHANGE: KindRow(
+        _COPIES | Trait.WAITS, (1, JobKind.REBUILD),
+        "a change cannot be cancelled; to revert it, set the previous layout and number of copies"
+        " or legs again",
+    ),
+    JobKind.REBALANCE: KindRow(Trait.OF_CLUSTER, (2, JobKind.RETIRE)),
+    JobKind.RELOCATE: KindRow(Trait.WAITS, (2, JobKind.REBUILD)),
+    JobKind.GROW: KindRow(Trait.ENDS_WITH_VOLUME, (1, JobKind.CREATE)),
+    JobKind.SNAPSHOT: KindRow(
+        Trait.ENDS_WITH_VOLUME | Trait.WAITS, (1, JobKind.CREATE),
+        "a snapshot cannot be cancelled, but it can be deleted",
+    ),
+    JobKind.CLONE: KindRow(
+        _COPIES | Trait.CLONES, (1, JobKind.REBUILD),
+        "copying a clone cannot be cancelled; delete the clone instead",
+    ),
+    JobKind.COMPACT: KindRow(_COPIES | Trait.CLONES, (3, JobKind.REBUILD)),
+    JobKind.MAINTAIN: KindRow(Trait.OF_NODE, (1, JobKind.RETIRE)),
+    JobKind.SHARE: KindRow(
+        Trait.WAITS, (2, JobKind.CREATE),
+        "the share's settings are stored already; change or delete the share instead",
+    ),
+    JobKind.STORE: KindRow(Trait.WAITS, (2, JobKind.CREATE), _STORED),
+    JobKind.REVOKE: KindRow(added=(2, JobKind.CREATE), refusal=_STORED),
+    JobKind.DRAIN: KindRow(added=(2, JobKind.RETIRE)),
+    JobKind.MANAGE: KindRow(Trait.OF_CLUSTER, (1, JobKind.RETIRE)),
+    JobKind.NODE: KindRow(
+        Trait.OF_NODE | Trait.WAITS, (3, JobKind.RETIRE),
+        "a change of a node cannot be cancelled; set the previous rack and roles again",
+    ),
+    JobKind.TARGET: KindRow(Trait.OF_CLUSTER, (2, JobKind.CREATE)),
+    JobKind.BACKUP: KindRow(added=(2, JobKind.CREATE)),
+    JobKind.RESTORE: KindRow(added=(2, JobKind.CREATE)),
+    JobKind.PROMOTE: KindRow(added=(3, JobKind.CREATE), refusal="a promotion cannot be undone"),
+    JobKind.VERIFY: KindRow(Trait.OF_CLUSTER, (2, JobKind.SCRUB)),
+    JobKind.PRUNE: KindRow(Trait.OF_CLUSTER, (2, JobKind.SCRUB)),
+}  # fmt: skip
+
+
+def kinds_with(trait: Trait) -> tuple[JobKind, ...]:
+    return tuple(kind for kind, row in KINDS.items() if trait in row.traits)
+
+
+CLONE_JOBS: Final = kinds_with(Trait.CLONES)
+ADDED_JOB_KINDS: Final = {kind: row.added for kind, row in KINDS.items() if row.added}
 
 
 class JobState(StrEnum):

@@ -98,5 +98,5 @@ def _promotion_progress(context: PlanningContext, job: Job) -> Progress:
 
 
 JOB_TYPES = dict.fromkeys(JOB_KINDS.values(), JobType(_backup_progress, _cancel_backup)) | {
-    JobKind.PROMOTE: JobType(_promotion_progress, "a promotion cannot be undone", follow_promotion)
+    JobKind.PROMOTE: JobType(_promotion_progress, follow=follow_promotion)
 }

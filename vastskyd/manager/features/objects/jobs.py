@@ -11,13 +11,10 @@ from vastskyd.manager.features.objects.commands import stop_drain
 from vastskyd.manager.features.objects.rules import job_awaits
 from vastskyd.manager.features.objects.state import part_name, store_of
 from vastskyd.manager.features.objects.status import current_report, part_state
-from vastskyd.manager.job_table import DELETE_REFUSAL
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType, Progress
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Volume
-
-_STORED = "the store's settings are stored already; revert the change instead"
 
 
 def _store_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
@@ -60,8 +57,8 @@ def _cancel_drain(context: PlanningContext, job: Job) -> None:
 
 
 JOB_TYPES = {
-    JobKind.STORE: JobType(of_volume(_store_progress), _STORED),
-    JobKind.REVOKE: JobType(of_volume(_store_progress), _STORED),
+    JobKind.STORE: JobType(of_volume(_store_progress)),
+    JobKind.REVOKE: JobType(of_volume(_store_progress)),
     JobKind.DRAIN: JobType(of_volume(_drain_progress), _cancel_drain),
-    JobKind.DELETE: JobType(of_volume(_delete_progress), DELETE_REFUSAL),
+    JobKind.DELETE: JobType(of_volume(_delete_progress)),
 }

@@ -91,10 +91,5 @@ def _share_progress(context: PlanningContext, job: Job, volume: Volume) -> Progr
 
 
 JOB_TYPES = {
-    JobKind.SHARE: JobType(
-        of_volume(_share_progress),
-        "the share's settings are stored already; change or delete the share instead",
-        _follow_start,
-        Phase.SERVICES,
-    ),
+    JobKind.SHARE: JobType(of_volume(_share_progress), follow=_follow_start, phase=Phase.SERVICES)
 }
