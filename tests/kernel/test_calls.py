@@ -15,7 +15,7 @@ import pytest
 import pytest_asyncio
 
 from tests.waiting import HANG_LIMIT_S, block_until, has_exited, until
-from vastskyd.kernel import call_worker, direct_io, sysfs
+from vastskyd.kernel import call_client, call_worker, direct_io, sysfs
 from vastskyd.kernel.call_client import STUCK_MAX, CallClient
 from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundError
 
@@ -111,10 +111,26 @@ async def test_timed_out_call_blocks_its_lane_until_it_returns(
     assert await calls.call(partial(abs, 2), LIMIT_S, "resume x", exclusive_key="x") == 2
 
 
-async def test_the_number_of_sleeping_calls_is_bounded(calls: CallClient, gate: Path) -> None:
+async def test_timed_out_calls_hold_up_only_their_own_repetition(
+    calls: CallClient, gate: Path
+) -> None:
+    sleep = partial(calls.call, partial(passes, gate), 0.01)
+    late = [sleep(f"status of pool {n}", exclusive_key=str(n)) for n in range(100)]
+    late += [sleep(f"holders of volume {n}") for n in range(100)]
+    late += [sleep("list") for _ in range(STUCK_MAX)]
+    assert set(map(type, await asyncio.gather(*late, return_exceptions=True))) == {LateError}
+    with pytest.raises(LateError, match="earlier attempts have not returned"):
+        await calls.call(partial(abs, 1), LIMIT_S, "list")
+    assert await calls.call(partial(abs, 1), LIMIT_S, "release a leg") == 1
+
+
+async def test_the_number_of_sleeping_calls_is_bounded(
+    calls: CallClient, gate: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(call_client, "RUNNING_MAX", 100)
     sleeping = [
         asyncio.create_task(calls.call(partial(passes, gate, "well"), LIMIT_S, "wait"))
-        for _ in range(STUCK_MAX)
+        for _ in range(100)
     ]
     await asyncio.sleep(0)
     with pytest.raises(DeviceError, match="have not returned"):

@@ -1,13 +1,17 @@
-"""Tests that the state of a connection is not mistaken for that of a later one on the same
-device."""
+"""Tests which connections count as dead."""
 
+import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from tests.kernel.calls_here import CallsHere
-from vastskyd.kernel import direct_io
+from tests.waiting import HANG_LIMIT_S
+from vastskyd.kernel import call_worker, direct_io
+from vastskyd.kernel.call_client import CallClient
 from vastskyd.model.device_names import PathName, UseName
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.transports.nbd import initiator
 from vastskyd.transports.nbd.backend_identifier import format_path, parse_path
@@ -67,3 +71,47 @@ async def test_disconnected_device_that_is_still_open_is_dead(
     for _ in range(2):
         (shown,) = await door.paths()
         assert not shown.alive
+
+
+def left_by_earlier_daemon(monkeypatch: pytest.MonkeyPatch, connections: int) -> None:
+    names = {n: format_path(PathName(ExtentId(f"{n:016x}"), 1, 0)) for n in range(connections)}
+    monkeypatch.setattr(initiator, "_connected", lambda: tuple(names.items()))
+    monkeypatch.setattr(initiator, "_backend", names.get)
+    monkeypatch.setattr(LinuxNbd, "take_events", lambda self: None)
+
+
+async def test_restart_finds_the_one_dead_connection_among_hundreds(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    def read(device: str, *_: int) -> None:
+        if device == "/dev/nbd300":
+            raise DeviceError("I/O failed")
+
+    left_by_earlier_daemon(monkeypatch, 512)
+    monkeypatch.setattr(direct_io, "read", read)
+    monkeypatch.setattr(initiator, "PROBE_WAIT_S", HANG_LIMIT_S)
+    async with CallClient(call_worker.start()) as calls:
+        paths = await LinuxNbd(calls, tmp_path).paths()
+    assert [path.device for path in paths if not path.alive] == ["/dev/nbd300"]
+
+
+async def test_refused_probe_is_repeated(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    left_by_earlier_daemon(monkeypatch, 1)
+    calls = Mock(call=AsyncMock(side_effect=[DeviceError("no thread can be started"), False]))
+    nbd = LinuxNbd(calls, tmp_path)
+    assert [(await nbd.paths())[0].alive for _ in range(2)] == [True, False]
+
+
+@pytest.mark.parametrize("works", [True, False])
+async def test_slow_probe_decides_when_it_returns(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, works: bool
+) -> None:
+    left_by_earlier_daemon(monkeypatch, 1)
+    monkeypatch.setattr(initiator, "PROBE_WAIT_S", 0.01)
+    result: asyncio.Future[bool] = asyncio.Future()
+    calls = Mock(call=Mock(return_value=result))
+    nbd = LinuxNbd(calls, tmp_path)
+    assert [(await nbd.paths())[0].alive for _ in range(2)] == [True, True]
+    result.set_result(works)
+    assert (await nbd.paths())[0].alive is works
+    assert calls.call.call_count == 1

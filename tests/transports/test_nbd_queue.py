@@ -3,6 +3,8 @@
 import errno
 import os
 import struct
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -58,6 +60,18 @@ def test_existing_devices_are_never_used(driver: Driver, tmp_path: Path) -> None
     for name in ("nbd0", "nbd2", "sda"):
         (tmp_path / name).mkdir()
     assert [connect(), connect()] == [1, 3]
+
+
+def test_concurrent_connections_all_get_a_device(
+    driver: Driver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def slowly(family: int, command: int, content: bytes) -> dict[int, bytes]:
+        time.sleep(0.1 if not driver.flags else 0)  # the others start before a device exists
+        return driver.exchange(family, command, content)
+
+    monkeypatch.setattr(netlink, "exchange", slowly)
+    with ThreadPoolExecutor(100) as threads:
+        assert sorted(threads.map(connect, [0x15] * 100)) == list(range(100))
 
 
 def test_an_index_that_is_taken_meanwhile_is_skipped(driver: Driver) -> None:

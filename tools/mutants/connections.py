@@ -7,6 +7,13 @@ _QUEUE_TESTS = "tests/transports/test_nbd_queue.py"
 
 MUTANTS = (
     mutant(
+        "connection-dead-without-a-read",
+        "a restart cuts the healthy connections that it cannot probe",
+        "vastskyd/transports/nbd/initiator.py",
+        ("            return  # nothing was read;", "            works = False  #"),
+        "tests/transports/test_nbd_devices.py::test_refused_probe_is_repeated",
+    ),
+    mutant(
         "connection-new-keys",
         "an encrypted connection ends after 2^24 records",
         "vastskyd/transports/nbd/tls.py",

@@ -18,8 +18,11 @@ from vastskyd.model.errors import DeviceError, LateError
 
 T = TypeVar("T")
 
-# Further calls are refused, so that sleeping calls do not accumulate without limit.
-STUCK_MAX = 64
+# How often the same call may have timed out and still sleep. The limit is not shared, because other
+# calls may be needed to release the I/O that these wait for.
+STUCK_MAX = 8
+# Each running call has a thread. A head may probe all its connections at once.
+RUNNING_MAX = 4096
 
 _REAP_PAUSES_S = (0, 0.01, 0.03, 0.1, 0.3)
 
@@ -91,17 +94,20 @@ class CallClient:
     def at_work(self, exclusive_key: str) -> bool:
         return any(call.exclusive_key == exclusive_key for call in self._running.values())
 
-    def _late(self, exclusive_key: str) -> _Call | None:
-        late = (call for call in self._running.values() if call.late and call.exclusive_key)
-        return next((call for call in late if call.exclusive_key == exclusive_key), None)
+    def _admit(self, what: str, exclusive_key: str) -> None:
+        late = [call for call in self._running.values() if call.late]
+        for earlier in late if exclusive_key else ():
+            if earlier.exclusive_key == exclusive_key:
+                raise LateError(f"{what}: an earlier call has not returned: {earlier.what}")
+        if sum(call.what == what for call in late) >= STUCK_MAX:
+            raise LateError(f"{what}: {STUCK_MAX} earlier attempts have not returned")
+        if len(self._running) >= RUNNING_MAX:
+            raise DeviceError(f"{what}: {RUNNING_MAX} earlier kernel calls have not returned")
 
     async def call(
         self, act: Callable[[], T], timeout_s: float, what: str, *, exclusive_key: str = ""
     ) -> T:
-        if (earlier := self._late(exclusive_key)) is not None:
-            raise LateError(f"{what}: an earlier call has not returned: {earlier.what}")
-        if len(self._running) >= STUCK_MAX:
-            raise DeviceError(f"{what}: {STUCK_MAX} earlier kernel calls have not returned")
+        self._admit(what, exclusive_key)
         result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         call = _Call(result, exclusive_key, what)
         self._send(act, call)

@@ -20,6 +20,7 @@ import msgspec
 
 from vastskyd.kernel import direct_io, flushes, sysfs
 from vastskyd.kernel.call_client import Calls
+from vastskyd.kernel.queries import QUERY_TIMEOUT_S, Queries
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.device_names import PathName, UseName
 from vastskyd.model.errors import DeviceError, NotFoundError, UnreachableError
@@ -50,7 +51,7 @@ _KEEPALIVE = (
 
 STEP_TIMEOUT_S = 5.0  # of each wait within the handshake
 CALL_TIMEOUT_S = 20.0
-PROBE_TIMEOUT_S = REQUEST_TIMEOUT_S + 2.0
+PROBE_WAIT_S = REQUEST_TIMEOUT_S + 2.0
 _GONE_TRIES = 40
 _GONE_RETRY_S = 0.05
 
@@ -67,6 +68,7 @@ class LinuxNbd:
         # Devices by index. A device may be connected again, with another backend identifier.
         self._dead: set[int] = set()
         self._alive: dict[int, str] = {}
+        self._probes = Queries()
 
     def close(self) -> None:
         if self._multicast is not None:
@@ -82,12 +84,12 @@ class LinuxNbd:
         # A new connection may reuse the index of an earlier one, and show up before `connect` has
         # returned.
         self._dead &= {index for index, _ in found}
-        unknown = [
-            index
+        probes = [
+            self._probes.run((index, name), partial(self._probe, index, name), PROBE_WAIT_S)
             for index, name in found
             if index not in self._dead and self._alive.get(index) != name
         ]
-        await asyncio.gather(*(self._probe(index) for index in unknown))
+        await asyncio.gather(*probes)
         self.take_events()
         devices = []
         for index, name in found:
@@ -177,21 +179,30 @@ class LinuxNbd:
             )
         return self._family
 
-    async def _probe(self, index: int) -> None:
-        """Finds out whether a connection works by reading a block. A dead one answers with an error
-        within the dead-connection timeout."""
-        name = _backend(index)
+    async def _probe(self, index: int, name: str) -> None:
+        """Finds out whether a connection works by reading a block. Only a failed read shows that it
+        is dead: a slow one may wait for a slow disk, or for a shared volume's legs."""
         what = f"read from nbd{index}"
         try:
-            act = partial(direct_io.read, f"/dev/nbd{index}", 0, direct_io.BLOCK_BYTES)
-            await self._calls.call(act, PROBE_TIMEOUT_S, what, exclusive_key=what)
-        except NotFoundError:
+            works = await self._calls.call(
+                partial(_is_readable, index), QUERY_TIMEOUT_S, what, exclusive_key=what
+            )
+        except (NotFoundError, DeviceError):
+            return  # nothing was read; the next call of `paths` tries again
+        if _backend(index) != name:
             return
-        except DeviceError:
-            self._dead.add(index)
+        if works:
+            self._alive[index] = name
         else:
-            if name is not None and _backend(index) == name:
-                self._alive[index] = name
+            self._dead.add(index)
+
+
+def _is_readable(index: int) -> bool:
+    try:
+        direct_io.read(f"/dev/nbd{index}", 0, direct_io.BLOCK_BYTES)
+    except DeviceError:
+        return False
+    return True
 
 
 class _To(msgspec.Struct, frozen=True):

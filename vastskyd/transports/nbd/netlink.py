@@ -8,6 +8,7 @@ import errno
 import os
 import socket
 import struct
+import threading
 from collections.abc import Iterator
 from enum import IntEnum
 
@@ -18,6 +19,9 @@ from vastskyd.transports.nbd import queue_limits
 
 FAMILY = "nbd"
 GROUP = "nbd_mc_group"
+
+# Concurrent connections would all try the same indexes. The driver handles one at a time anyway.
+_choosing_index = threading.Lock()
 
 _NETLINK_GENERIC = 16
 _SOL_NETLINK = 270
@@ -197,6 +201,13 @@ def connect(nbd: Family, connection: Connection) -> int:
     """Hands the socket to the kernel. Returns the index of the connected device."""
     usable = connection.server_flags & queue_limits.USABLE_FLAGS
     content = encode_connect(msgspec.structs.replace(connection, server_flags=usable))
+    with _choosing_index:
+        index = _connect_new_device(nbd, content)
+    queue_limits.bound(index, connection.timeout_s)
+    return index
+
+
+def _connect_new_device(nbd: Family, content: bytes) -> int:
     refusal = None
     for index in queue_limits.new_indexes():
         wanted = attribute(Attribute.INDEX, struct.pack("=I", index))
@@ -208,7 +219,6 @@ def connect(nbd: Family, connection: Connection) -> int:
                 raise
             refusal = error.strerror
         else:
-            queue_limits.bound(index, connection.timeout_s)
             return index
     raise DeviceError(f"the NBD driver refuses a new device: {refusal}", hint="see `journalctl -k`")
 
