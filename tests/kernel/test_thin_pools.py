@@ -12,7 +12,7 @@ from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.kernel.devicemapper.pool_tables import PoolState
 from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind
 from vastskyd.model.device_names import PoolName
-from vastskyd.model.errors import BusyError
+from vastskyd.model.errors import BusyError, LateError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import GIB, MIB
 from vastskyd.ports.thin_pools import PoolStatus, PoolTable
@@ -139,6 +139,18 @@ async def test_step_is_reported_after_the_thaw(kernel: Mock) -> None:
     await pools.take_step(NAME, STEP, "volume")
     await note_step()
     assert steps == [1, 2]
+
+
+async def test_late_status_is_kept_for_the_next_caller() -> None:
+    status = PoolStatus("", frozenset(), PoolCondition.WRITABLE, 2)
+    answers: asyncio.Queue[PoolStatus] = asyncio.Queue()
+    pools = thin_pools.LinuxThinPools(Mock(status=lambda *_: answers.get()))
+    with pytest.raises(LateError):
+        await pools.pool_status(NAME, 0.01)
+    answers.put_nowait(status)
+    assert [await pools.pool_status(NAME, 0.01) for _ in range(3)] == [status] * 3
+    answers.put_nowait(status)
+    await pools.pool_status(NAME)
 
 
 @pytest.mark.parametrize("is_unmounted", [True, False])

@@ -1,5 +1,6 @@
 """Reads the volumes' devices from the host's kernel."""
 
+import asyncio
 from contextlib import suppress
 
 import msgspec
@@ -37,7 +38,7 @@ from vastskyd.model.device_names import (
     parse_array_uuid,
     parse_extent_uuid,
 )
-from vastskyd.model.errors import NotFoundError, VastskyError
+from vastskyd.model.errors import LateError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInventory
@@ -52,13 +53,15 @@ from vastskyd.ports.devicemapper import (
 )
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.md import MdArray, MemberState
-from vastskyd.ports.thin_pools import PoolStatus
+from vastskyd.ports.thin_pools import STATUS_WAIT_S, PoolStatus
 from vastskyd.ports.transport import LegPath
 
 # The network and epoch of a local extent. It is a path in every epoch, since this host fences it by
 # removing its device.
 LOCAL = -1
 _POOL_PARTS = 128
+# While a connection is dead, a pool's commit may be waiting for this very pass.
+_URGENT_STATUS_WAIT_S = 0.1
 
 
 class _Shown(msgspec.Struct, frozen=True):
@@ -108,7 +111,7 @@ async def _read(kernel: Kernel) -> _Shown:
     legs: dict[str, MultipathStatus] = {}
     mirrors: dict[MirrorName, MirrorStatus] = {}
     copies: dict[ChangeName, CopyStatus] = {}
-    pools: dict[PoolName, PoolStatus] = {}
+    parts: dict[PoolName, list[DmDevice]] = {}
     for device in devices:
         leg = LegName.parse(device.uuid) or LinkName.parse(device.uuid)
         mirror = MirrorName.parse(device.uuid)
@@ -119,23 +122,32 @@ async def _read(kernel: Kernel) -> _Shown:
                 mirrors[mirror] = await kernel.dm.mirror_status(mirror)
             elif (change := ChangeName.parse(device.uuid)) is not None:
                 copies[change] = await kernel.dm.copy_status(change)
-            elif (pool := PoolName.parse(device.uuid)) is not None and pool not in pools:
-                pools[pool] = await _pool_status(kernel, pool, devices)
+            elif (pool := PoolName.parse(device.uuid)) is not None:
+                parts.setdefault(pool, []).append(device)
     arrays = await kernel.md.arrays()
-    # Read last: a path that failed because its connection died must not appear alive, or its server
-    # would seem to return I/O errors.
+    # After the legs: a path that failed because its connection died must not appear alive, or its
+    # server would seem to return I/O errors.
     paths = await kernel.initiator.paths()
+    wait_s = STATUS_WAIT_S if all(path.alive for path in paths) else _URGENT_STATUS_WAIT_S
+    queries = (_pool_status(kernel, name, parts[name], wait_s) for name in parts)
+    pools = dict(zip(parts, await asyncio.gather(*queries), strict=True))
     return _Shown(devices, paths, legs, mirrors, copies, arrays, pools)
 
 
-async def _pool_status(kernel: Kernel, name: PoolName, devices: tuple[DmDevice, ...]) -> PoolStatus:
+async def _pool_status(
+    kernel: Kernel, name: PoolName, parts: list[DmDevice], wait_s: float
+) -> PoolStatus:
     """Returns the pool's status. It has no device if the pool is only partly created or removed."""
     try:
-        return _rounded(await kernel.pools.pool_status(name))
+        return _rounded(await kernel.pools.pool_status(name, wait_s))
     except NotFoundError:
-        parts = (device.slaves for device in devices if PoolName.parse(device.uuid) == name)
-        below = frozenset(slave for slaves in parts for slave in slaves)
+        top = None
+    except LateError:
+        top = next((part for part in parts if part.uuid == name.dm_uuid() and part.slaves), None)
+    below = frozenset(slave for part in parts if part is not top for slave in part.slaves)
+    if top is None:
         return PoolStatus("", below, PoolCondition.DAMAGED)
+    return PoolStatus(top.device, below, PoolCondition.WRITABLE, unknown=True)
 
 
 def _rounded(status: PoolStatus) -> PoolStatus:

@@ -12,6 +12,7 @@ from vastskyd.model.units import TIB
 from vastskyd.ports.devicemapper import LinearTarget
 
 SNAPSHOT_TIMES_MAX = 16
+STATUS_WAIT_S = 1.0
 MAPPED_WINDOW_BYTES = 4 * TIB
 """Limits the bitmap of MappedBlocks to 8 MiB."""
 _NONZERO = re.compile(rb"[^\0]")
@@ -30,7 +31,8 @@ class PoolStatus(msgspec.Struct, frozen=True):
     """The state of a pool, whose path is `device`. `below` has the kernel names of the devices that
     hold its metadata and data. `step` is the number of the last completed step. `snapshot_times`
     has the wall clock times of the latest snapshots of the volume that this daemon has created.
-    `recent_bytes` is as in PoolReport, and is added by the head."""
+    `recent_bytes` is as in PoolReport, and is added by the head. `unknown`: the kernel has not
+    answered yet, so only `device` and `below` are valid."""
 
     device: str
     below: frozenset[str]
@@ -43,6 +45,7 @@ class PoolStatus(msgspec.Struct, frozen=True):
     snapshot_times: tuple[tuple[int, float], ...] = ()
     recent_bytes: int = 0
     block_bytes: int = POOL_BLOCK_BYTES
+    unknown: bool = False
 
 
 class PoolUsage(msgspec.Struct, frozen=True):
@@ -104,9 +107,11 @@ class ThinPools(Protocol):
         """Activates the pool, or moves or extends it online. A `new` pool may have empty metadata;
         otherwise DeviceError reports that the metadata is lost."""
 
-    async def pool_status(self, name: PoolName) -> PoolStatus:
-        """Returns the pool's state without waiting for I/O. Raises NotFoundError if there is no
-        such pool."""
+    async def pool_status(self, name: PoolName, wait_s: float = STATUS_WAIT_S) -> PoolStatus:
+        """Returns the pool's state. Raises NotFoundError if there is no such pool.
+
+        A commit locks the metadata, and may block on a leg. After `wait_s`, this returns the last
+        known state, or raises LateError if there is none."""
 
     async def usage(self, name: PoolName, volume: str) -> PoolUsage | None:
         """Returns the usage. `volume` is the device-mapper name of the volume's device. Returns

@@ -106,6 +106,8 @@ def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
         if not pool.mapped:
             draft.actions.append(WriteMetadata(name, table, align_up(plain_bytes(spec))))
         draft.actions.append(MakePool(name, table, is_new))
+    elif seen.status.unknown:
+        draft.wait("its pool is committing its metadata")
     elif seen.status.condition is PoolCondition.DAMAGED:
         draft.wait("its thin metadata is damaged")
     elif not _has_table(seen.status, table):
@@ -249,7 +251,7 @@ def _map_snapshot(
 
 def report_of(draft: Draft) -> PoolReport | None:
     seen = draft.observed.pools.get(draft.spec.id)
-    if seen is None or not seen.made or draft.spec.pool is None:
+    if seen is None or not seen.made or seen.status.unknown or draft.spec.pool is None:
         return None
     status = seen.status
     return PoolReport(

@@ -28,6 +28,7 @@ from vastskyd.kernel.devicemapper import (
 )
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
+from vastskyd.kernel.queries import QUERY_TIMEOUT_S, Queries
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.api.views import ChangedRange
 from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind
@@ -36,6 +37,7 @@ from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundErr
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import (
     SNAPSHOT_TIMES_MAX,
+    STATUS_WAIT_S,
     MappedBlocks,
     PoolStatus,
     PoolTable,
@@ -48,7 +50,6 @@ T = TypeVar("T")
 TOOL_TIMEOUT_S = 86_400.0
 STEP_TIMEOUT_S = 30.0
 WRITE_BACK_TIMEOUT_S = 600.0
-STATUS_TIMEOUT_S = 1.0
 _PARTS = ("space", "map")
 # By default a full pool answers writes with "No space left on device" after 60 s.
 _NO_SPACE_TIMEOUT = Path("/sys/module/dm_thin_pool/parameters/no_space_timeout")
@@ -58,6 +59,7 @@ class LinuxThinPools:
     def __init__(self, dm: LinuxDeviceMapper) -> None:
         self._dm = dm
         self._last: dict[PoolName, PoolStatus] = {}
+        self._queries = Queries()
         self._running: dict[tuple[PoolName, Hashable], asyncio.Task[Any]] = {}
         self._times: dict[PoolName, tuple[tuple[int, float], ...]] = {}
         self._mapped: dict[PoolName, dict[int, tuple[ChangedRange, ...]]] = {}
@@ -107,28 +109,27 @@ class LinuxThinPools:
     async def ensure_pool(self, name: PoolName, table: PoolTable, *, new: bool) -> None:
         await self._dm.change(name.dm_name(), "set up", partial(_ensure_pool, name, table, new=new))
 
-    async def pool_status(self, name: PoolName) -> PoolStatus:
-        """Returns the last known status while the kernel does not answer: it locks the metadata
-        during a commit, which may block on a leg."""
+    async def pool_status(self, name: PoolName, wait_s: float = STATUS_WAIT_S) -> PoolStatus:
+        with contextlib.suppress(LateError):
+            await self._queries.run(name, partial(self._read_status, name), wait_s)
+        if name not in self._last:
+            raise LateError(f"the thin metadata of {name.dm_name()} is locked")
+        return self._last[name]
+
+    async def _read_status(self, name: PoolName) -> None:
         try:
-            status = await self._dm.status(name.dm_name(), partial(_status, name), STATUS_TIMEOUT_S)
-        except LateError:
-            if name not in self._last:
-                raise
-            return self._last[name]
+            status = await self._dm.status(name.dm_name(), partial(_status, name), QUERY_TIMEOUT_S)
         except NotFoundError:
             self._last.pop(name, None)
             raise
         # A snapshot is not complete before the thaw, which keeps the mount point busy.
         step = status.step - (status.step == self._frozen.get(name))
-        status = msgspec.structs.replace(
+        self._last[name] = msgspec.structs.replace(
             status, step=step, snapshot_times=self._times.get(name, ())
         )
-        self._last[name] = status
-        return status
 
     async def usage(self, name: PoolName, volume: str) -> PoolUsage | None:
-        return await self._dm.status(volume, partial(_usage, name, volume), STATUS_TIMEOUT_S)
+        return await self._dm.status(volume, partial(_usage, name, volume), STATUS_WAIT_S)
 
     async def take_step(self, name: PoolName, step: PoolStep, volume: str) -> None:
         self._abandon(name, lambda other: isinstance(other, PoolStep) and other != step)

@@ -91,6 +91,12 @@ class FakePool:
     def blocks(self) -> tuple[Block, ...]:
         return (self.metadata_device, self.space)
 
+    async def unlocked(self) -> None:
+        """Waits for the running commit, which holds the lock that a status query needs
+        (dm_pool_commit_metadata in drivers/md/dm-thin-metadata.c)."""
+        async with self._committing:
+            pass
+
     # --- I/O ------------------------------------------------------------------------------------
 
     async def submit(self, table: ThinTable, bio: Bio) -> object:

@@ -10,15 +10,17 @@ from functools import partial
 from typing import Any
 
 from vastskyd.kernel.devicemapper.pool_tables import low_water_bytes
+from vastskyd.kernel.queries import Queries
 from vastskyd.model.api.changed_ranges import RangeCollector
 from vastskyd.model.api.views import ChangedRange
 from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind, snapshot_obstacle
 from vastskyd.model.device_names import PoolName
-from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
+from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundError
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.thin_pools import (
     MAPPED_WINDOW_BYTES,
     SNAPSHOT_TIMES_MAX,
+    STATUS_WAIT_S,
     MappedBlocks,
     PoolStatus,
     PoolTable,
@@ -64,6 +66,8 @@ class FakeThinPools(FakeDm):
 
     def __init__(self, kernel: KernelState, door: Door) -> None:
         super().__init__(kernel, door)
+        self._queries = Queries()
+        self._last: dict[PoolName, PoolStatus] = {}
         self._restoring: dict[object, asyncio.Task[None]] = {}
         self._times: dict[PoolName, tuple[tuple[int, float], ...]] = {}
 
@@ -142,9 +146,16 @@ class FakeThinPools(FakeDm):
                 await self._call(name, "extend", pool.reload(_low(pool.space.size_bytes)))
                 self._present(name.dm_name()).size_bytes = pool.space.size_bytes
 
-    async def pool_status(self, name: PoolName) -> PoolStatus:
+    async def pool_status(self, name: PoolName, wait_s: float = STATUS_WAIT_S) -> PoolStatus:
         async with self._door.step("pools.pool_status"):
-            return self._status(name)
+            await self._queries.run(name, partial(self._read_status, name), wait_s)
+            if name not in self._last:
+                raise LateError(f"the thin metadata of {name.dm_name()} is locked")
+            return self._last[name]
+
+    async def _read_status(self, name: PoolName) -> None:
+        await self._pool(name).unlocked()
+        self._last[name] = self._status(name)
 
     def _status(self, name: PoolName) -> PoolStatus:
         pool, device = self._pool(name), self._present(name.dm_name())
@@ -306,6 +317,7 @@ class FakeThinPools(FakeDm):
             raise BusyError(f"{name.dm_name()} is in use: {', '.join(block.users)}")
         if isinstance(block.table, FakePool):
             await self._call(name, "remove", block.table.close())
+        self._last.pop(name, None)
         await self.remove(name.dm_name())
 
     # --- steps ----------------------------------------------------------------------------------
