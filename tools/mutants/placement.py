@@ -17,7 +17,7 @@ MUTANTS = (
         "placement-drops-the-new-leg",
         "the new leg is dropped instead of the marked one",
         "vastskyd/manager/rules/legs/migration.py",
-        ("    leaving += [leg for leg in legs if leg.moving_to]\n", ""),
+        ("is_evacuated or leg.moving_to is not None,", "is_evacuated,"),
         f"{_REBALANCE}::test_dry_run_predicts_the_moves_and_changes_nothing",
     ),
     mutant(

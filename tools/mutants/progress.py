@@ -2,7 +2,24 @@
 
 from tools.mutants.mutant import mutant
 
+_MIGRATION = "vastskyd/manager/rules/legs/migration.py"
+_LEAVING = "tests/sim/test_leaving_legs.py"
+
 MUTANTS = (
+    mutant(
+        "progress-first-leg-holds-up-others",
+        "a leg stays on its retired disk because another leg of the segment cannot move",
+        _MIGRATION,
+        ("in failing or in_sync[-1:]", "in failing[:1] or in_sync[-1:]"),
+        f"{_LEAVING}::test_leg_that_cannot_move_does_not_hold_up_another",
+    ),
+    mutant(
+        "progress-move-ends-on-one-host",
+        "an evacuated leg is dropped although the others share a host",
+        _MIGRATION,
+        ("        len({each.domain(context.failure_domain) for each in rest}),\n", ""),
+        f"{_LEAVING}::test_copies_stay_on_different_hosts_when_another_disk_is_retired_instead",
+    ),
     mutant(
         "progress-thin-delta-killed",
         "thin_delta is killed although it makes progress",

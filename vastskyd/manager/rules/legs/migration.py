@@ -33,7 +33,7 @@ from vastskyd.manager.state.space.leg_placement import (
 )
 from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacedExtent, separation
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
-from vastskyd.model.cluster.disks import Disk
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import FailureDomain, Leg, LegState, Segment, Volume
@@ -85,9 +85,7 @@ def leg_to_drop(context: PlanningContext, volume: Volume, segment: Segment) -> E
     """Returns the in-sync leg that the head may drop now, if enough others are active and their
     disks have proved to work.
 
-    A leg on a failing disk goes first, then a marked one (moves.py), then the leg whose removal
-    leaves the others on the most hosts and drives, then the newest. Returns None for layouts in
-    which only the manager drops legs (copy_changes.py).
+    Returns None for layouts in which only the manager drops legs (copy_changes.py).
     """
     if len(segment.legs) <= volume.copies_of(segment):
         return None
@@ -106,21 +104,32 @@ def leg_to_drop(context: PlanningContext, volume: Volume, segment: Segment) -> E
 
 
 def worst_leg(context: PlanningContext, legs: list[Leg]) -> Leg:
-    """Returns the leg that should be removed first."""
-    leaving = [leg for leg in legs if needs_migration(context, leg.extent)]
-    leaving += [leg for leg in legs if leg.moving_to]
-    return leaving[0] if leaving else max(legs, key=lambda leg: _rank(context, legs, leg))
+    """Returns the leg that should be removed first.
+
+    Leaving the in-sync set can only raise a leg's rank. A dropped leg is therefore still the worst,
+    and is removed instead of being resynced.
+    """
+    return max(legs, key=lambda leg: _rank(context, legs, leg))
 
 
-def _rank(context: PlanningContext, in_sync: list[Leg], leaving: Leg) -> tuple[int, ...]:
-    """Returns how well the other legs are separated, whether this one is no local copy, and then
-    how new it is."""
-    locations = context.locations(leg.extent for leg in in_sync if leg is not leaving)
-    racks = len({location.rack for location in locations})
-    extent = context.records.extents.get(leaving.extent)
+def _rank(context: PlanningContext, legs: list[Leg], leg: Leg) -> tuple[int, ...]:
+    """Returns the reasons to remove this leg rather than another, the strongest first."""
+    rest = context.locations(each.extent for each in legs if each is not leg)
+    disk, extent = context.records.disk_of(leg.extent), context.records.extents.get(leg.extent)
     home = None if extent is None else context.records.volumes[extent.volume].home
-    is_remote = home is None or context.node_of(leaving.extent) != home
-    return (*separation(locations), racks, is_remote, in_sync.index(leaving))
+    is_evacuated, is_stale = needs_migration(context, leg.extent), leg.state is not LegState.IN_SYNC
+    return (
+        is_evacuated and is_stale,
+        len({each.domain(context.failure_domain) for each in rest}),
+        is_evacuated or leg.moving_to is not None,
+        *separation(rest),
+        is_evacuated,
+        is_stale,
+        disk is not None and disk.state is DiskState.FAILING,
+        len({each.rack for each in rest}),
+        home is None or context.node_of(leg.extent) != home,
+        legs.index(leg),
+    )
 
 
 def legs_on(context: PlanningContext, disk: Disk) -> list[tuple[Volume, Segment, Leg]]:
@@ -208,33 +217,17 @@ def _names(volumes: Iterable[Volume]) -> str:
 
 
 def _remove_surplus_legs(context: PlanningContext, volume: Volume, index: int) -> None:
-    """Removes legs outside the in-sync set when enough others are in it on healthy disks, unless
-    the leg is being rebuilt to separate the copies or to replace a marked one.
-    """
+    """Removes legs outside the in-sync set when enough others are in it, unless the leg is being
+    rebuilt to replace a worse one."""
     segment = volume.segment(index)
-    if len(segment.legs) <= volume.copies_of(segment):
+    in_sync = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC]
+    if len(in_sync) < volume.copies_of(segment):
         return
-    sound = [extent for extent in segment.in_sync() if not needs_migration(context, extent)]
-    if len(sound) < volume.copies_of(segment):
-        return
-    staying = [leg for leg in segment.legs if leg.extent in sound and not leg.moving_to]
     for leg in segment.legs:
         if leg.state in (LegState.IN_SYNC, LegState.JOINING):
             continue
-        if len(staying) < volume.copies_of(segment) and not needs_migration(context, leg.extent):
-            continue
-        if leg.state is LegState.FAILED or not _improves_separation(context, segment, leg):
+        if leg.state is LegState.FAILED or worst_leg(context, [*in_sync, leg]) is leg:
             remove_leg(context, volume, segment.index, leg.extent)
-
-
-def _improves_separation(context: PlanningContext, segment: Segment, leg: Leg) -> bool:
-    """Returns whether the leg is being rebuilt to spread the copies over more hosts or drives."""
-    to = context.locations([leg.extent])
-    return (
-        bool(to)
-        and not needs_migration(context, leg.extent)
-        and _is_farther_apart(context.locations(segment.in_sync()), to[0])
-    )
 
 
 def _is_farther_apart(there: list[Location], more: Location) -> bool:
@@ -282,28 +275,31 @@ def all_legs_active(context: PlanningContext, volume: Volume, segment: Segment) 
 
 
 def _start_move(context: PlanningContext, volume: Volume, index: int, budget: CopyBudget) -> None:
-    """Adds a leg that will replace the first one on a failing disk, or one that shares a host."""
+    """Adds a leg that will replace the worst evacuated one that fits, or one that shares a host."""
     segment = volume.segment(index)
-    failing = [extent for extent in segment.in_sync() if needs_migration(context, extent)]
-    leaving = failing[0] if failing else segment.in_sync()[-1]
-    disk = context.records.disk_of(leaving)
-    busy = disks_of(context, [leaving] if failing else segment.in_sync())
-    if disk is None or not budget.allows(busy):
+    in_sync = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC]
+    failing = [leg for leg in in_sync if needs_migration(context, leg.extent)]
+    failing.sort(key=lambda leg: _rank(context, in_sync, leg), reverse=True)
+    for leaving in failing or in_sync[-1:]:
+        disk = context.records.disk_of(leaving.extent)
+        busy = disks_of(context, [leaving.extent] if failing else segment.in_sync())
+        if disk is None or not budget.allows(busy):
+            continue
+        spaces = context.free_spaces()
+        if failing:
+            placed = place_elsewhere(context, volume, segment, leaving.extent, spaces)
+        else:
+            placed = place_farther_apart(context, volume, segment, spaces)
+        if placed is None:
+            continue
+        budget.take(busy)
+        to = context.records.disks[placed.disk]
+        if failing:
+            text = f"its leg on {disk_name(disk)} moves to {disk_name(to)}"
+        else:
+            text = f"a leg moves to {disk_name(to)}, so that its legs are further apart"
+        add_leg(context, volume, segment, placed, event="leg-moving", text=text)
         return
-    spaces = context.free_spaces()
-    if failing:
-        placed = place_elsewhere(context, volume, segment, leaving, spaces)
-    else:
-        placed = place_farther_apart(context, volume, segment, spaces)
-    if placed is None:
-        return
-    budget.take(busy)
-    to = context.records.disks[placed.disk]
-    if failing:
-        text = f"its leg on {disk_name(disk)} moves to {disk_name(to)}"
-    else:
-        text = f"a leg moves to {disk_name(to)}, so that its legs are further apart"
-    add_leg(context, volume, segment, placed, event="leg-moving", text=text)
 
 
 def _is_idle(context: PlanningContext, leg: Leg) -> bool:
