@@ -111,6 +111,15 @@ def test_keep_deletes_the_oldest_backups(hosts: Hosts, tmp_path: Path) -> None:
     assert len(left) == 5
 
 
+def test_keep_spares_the_new_backup_after_the_clock_was_set_back(
+    hosts: Hosts, tmp_path: Path
+) -> None:
+    later = tmp_path / f"vastsky-{hosts.found('m1').cluster}-29990101T000000Z.tar.gz"
+    later.touch()
+    assert hosts.run("m1", "backup", str(tmp_path), "--keep", "1").exit_code == 0
+    assert len(list(tmp_path.glob("*.tar.gz"))) == 2
+
+
 def test_plain_tar_backup_is_accepted(hosts: Hosts, tmp_path: Path) -> None:
     """Earlier manuals advised a tar archive of the identity, without the database."""
     identity = hosts.found("vastsky")

@@ -77,7 +77,7 @@ def backup(target: str, keep: int | None, config: Path | None, as_json: bool) ->
             _check(output, archive, file)
     except OSError as error:
         raise DeviceError(f"cannot write {file}: {error.strerror}") from error
-    for old in _older(Path(target), archive, keep) if keep else ():
+    for old in _older(Path(file), archive, keep) if keep else ():
         old.unlink()
     if as_json:
         print_json(view)
@@ -90,10 +90,12 @@ def _prefix(archive: "Backup") -> str:
     return f"vastsky-{archive.identity.cluster}-"
 
 
-def _older(directory: Path, archive: "Backup", keep: int) -> list[Path]:
-    """Returns all but the newest backups of the cluster."""
+def _older(new: Path, archive: "Backup", keep: int) -> list[Path]:
+    """Returns all but the newest backups of the cluster. Those with a later time than the new one
+    do not count: one of the two times is wrong."""
     name = re.compile(re.escape(_prefix(archive)) + r"\d{8}T\d{6}Z\.tar\.gz")
-    return sorted(each for each in directory.iterdir() if name.fullmatch(each.name))[:-keep]
+    found = (each for each in new.parent.iterdir() if name.fullmatch(each.name))
+    return sorted(each for each in found if each <= new)[:-keep]
 
 
 def _check(output: IO[bytes], archive: "Backup", file: str) -> None:
