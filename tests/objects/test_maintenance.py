@@ -162,6 +162,18 @@ async def test_expiry_spares_an_object_that_was_just_replaced(core, monkeypatch)
     assert await get(core, b"k") == b"new"
 
 
+async def test_expiry_follows_a_forward_step_of_the_clock_only_after_a_day(core, monkeypatch):
+    await core.create_bucket("brief", BucketSettings(expiry=(ExpiryRule(days=30),)))
+    await core.put("brief", b"k", payload(SMALL))
+    monkeypatch.setattr(gateway, "_TIMER_POLL_S", 8 * 3600.0)
+    core.options = replace(core.options, maintenance=True)
+    (expire,) = (work for name, work, _ in gateway._jobs(core) if name == "Expiry")
+    for day, objects in enumerate((1, 1, 0)):
+        set_day(monkeypatch, day)
+        await expire()
+        assert await core.count_objects("brief") == objects
+
+
 async def test_gateway_expires_deletes_and_sweeps_in_the_background(tmp_path, monkeypatch):
     monkeypatch.setattr(gateway, "POLL_S", 0.01)
     monkeypatch.setattr(gateway, "_TIMER_POLL_S", 0.01)

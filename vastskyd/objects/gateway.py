@@ -3,6 +3,8 @@
 import asyncio
 import functools
 import logging
+import time
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
@@ -24,6 +26,7 @@ _TIMER_POLL_S: Final = 60.0
 _BACKOFF_MAX_S: Final = 60.0
 _EXPIRY_INTERVAL_MS: Final = 3_600_000
 _SWEEP_INTERVAL_MS: Final = 86_400_000
+_CLOCK_TRUST_S: Final = 86_400
 
 Job = tuple[str, Callable[[], Awaitable[object]], float]
 """A background task's name, one pass of it, and the interval in seconds."""
@@ -133,7 +136,13 @@ class _ConfigWatcher:
             log.error("Keeping the previous configuration: %s", error)
 
 
+def _clock_offset_ms() -> int:
+    return now_ms() - int(time.monotonic() * 1000)
+
+
 def _jobs(store: Store) -> list[Job]:
+    offsets_ms = deque([_clock_offset_ms()], maxlen=int(_CLOCK_TRUST_S / _TIMER_POLL_S))
+
     async def each_set(work: Callable[[Store, LocalSet], Awaitable[object]]) -> None:
         passes = (work(store, local) for local in store.sets.local())
         for result in await asyncio.gather(*passes, return_exceptions=True):
@@ -145,8 +154,10 @@ def _jobs(store: Store) -> list[Job]:
             await maintenance.sweep(store, local)
 
     async def expire() -> None:
+        """Ignores a forward step of the clock until it has lasted for a day."""
+        offsets_ms.append(_clock_offset_ms())
         if await store.index.write(files.claim_timer, "expiry", _EXPIRY_INTERVAL_MS):
-            await maintenance.expire(store, now_ms())
+            await maintenance.expire(store, int(time.monotonic() * 1000) + min(offsets_ms))
 
     jobs: list[Job] = [
         ("Initialization", store.sets.initialize, POLL_S),
