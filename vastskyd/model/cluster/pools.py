@@ -177,6 +177,10 @@ class Pool(SparseRecord):
     block_bytes: int = POOL_BLOCK_BYTES
     """It never changes. Only an unzeroed pool has another size, which keeps it from 0.3.0 too."""
 
+    def automatic(self) -> list[Snapshot]:
+        """Returns the scheduled snapshots in the order of their creation, whatever their times."""
+        return sorted((each for each in self.snapshots if each.automatic), key=lambda s: s.device)
+
 
 class PoolFill(Protocol):
     """What the kernel's status and the head's report have in common. Used metadata includes the

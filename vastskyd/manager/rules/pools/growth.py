@@ -209,6 +209,10 @@ def _place_pool_again(context: PlanningContext, volume: Volume) -> bool:
 
 
 def _fail(context: PlanningContext, volume: Volume, error: VastskyError) -> None:
+    if volume.deleting and not has_metadata(volume):  # its snapshots will never exist
+        volume = msgspec.structs.replace(volume, deleting=False)
+        message = f"{error.message}; the volume is kept until it is deleted again"
+        error = type(error)(message, hint=error.hint)
     give_up_growth(context, volume)
     for job in context.running_jobs(*_waiting_kinds(volume), subject=volume.id):
         context.fail_job(job, error)

@@ -2,13 +2,13 @@
 
 import msgspec
 
-from vastskyd.manager.rules.pools.thin_pools import with_pool, with_snapshot, without_device
+from vastskyd.manager.rules.pools.thin_pools import with_pool, with_snapshot, without_oldest
 from vastskyd.manager.state.clones import source_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import time_name
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.manager.state.support import check_cluster
-from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, Snapshot, SnapshotSchedule
+from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, SnapshotSchedule
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.state.capabilities import Capability
@@ -37,14 +37,9 @@ def is_snapshot_due(context: PlanningContext, volume: Volume) -> bool:
         return False
     if volume.pool is not None and volume.pool.steps:
         return False
-    last_s = max((each.made_s for each in _automatic(volume.pool)), default=0.0)
-    # A clock that was ahead must not suspend the schedule.
-    return context.wall_s >= last_s + schedule.every_s or context.wall_s < last_s
-
-
-def _automatic(pool: Pool | None) -> list[Snapshot]:
-    snapshots = () if pool is None else pool.snapshots
-    return sorted((each for each in snapshots if each.automatic), key=lambda each: each.device)
+    # Only the newest counts, so a step of the clock in either direction causes at most one more.
+    automatic = [] if volume.pool is None else volume.pool.automatic()
+    return not automatic or abs(context.wall_s - automatic[-1].made_s) >= schedule.every_s
 
 
 def _with_due_snapshot(
@@ -59,7 +54,7 @@ def _with_due_snapshot(
         if volume.growing:
             raise ConflictError("its first snapshot has to wait until it has grown")
         volume, pool = with_pool(context, volume)
-    pool = _without_oldest(pool, schedule.keep - 1)
+    pool = without_oldest(pool, max(1, schedule.keep - 1))  # the new one may yet fail
     if len(pool.snapshots) >= SNAPSHOTS_MAX:
         raise ConflictError(f"it has {len(pool.snapshots)}, the maximum", hint="delete some")
     # Deleting the oldest snapshot may free enough space.
@@ -67,15 +62,6 @@ def _with_due_snapshot(
         raise error
     name = time_name(volume, context.wall_s)
     return with_snapshot(volume, pool, name, context.wall_s, automatic=True)
-
-
-def _without_oldest(pool: Pool, keep: int) -> Pool:
-    """Returns the pool with at most `keep` automatic snapshots, apart from attached ones."""
-    automatic = _automatic(pool)
-    for snapshot in automatic[: max(0, len(automatic) - keep)]:
-        if not snapshot.attached:
-            pool = without_device(pool, snapshot.device)
-    return pool
 
 
 def _record_failure(

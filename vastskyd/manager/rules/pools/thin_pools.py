@@ -66,6 +66,14 @@ def without_device(pool: Pool, device: int) -> Pool:
     return with_step(_not_pending(pool, device), StepKind.DELETE, device)
 
 
+def without_oldest(pool: Pool, keep: int) -> Pool:
+    """Returns the pool with at most `keep` automatic snapshots, apart from attached ones."""
+    for snapshot in pool.automatic()[:-keep]:
+        if not snapshot.attached:
+            pool = without_device(pool, snapshot.device)
+    return pool
+
+
 def _not_pending(pool: Pool, device: int) -> Pool:
     pending = tuple(each for each in pool.pending if each != device)
     return msgspec.structs.replace(pool, pending=pending)
@@ -184,9 +192,10 @@ def _follow_snapshot(
     is_fixed = volume.user_attachment() is None and has_metadata(volume)
     if is_fixed or (report is not None and report.step >= snapshot.device):
         created = msgspec.structs.replace(snapshot, made_s=_time_of(context, snapshot, report))
-        context.records.put(
-            with_changed_snapshot(volume, _not_pending(pool, created.device), created)
-        )
+        pool = _not_pending(pool, created.device)
+        if created.automatic and volume.schedule is not None:
+            pool = without_oldest(pool, volume.schedule.keep)
+        context.records.put(with_changed_snapshot(volume, pool, created))
         context.event(Severity.INFO, "snapshot-created", volume.id, f"snapshot {name} is created")
     elif not _is_behind_deletion(pool, snapshot) and (error := snapshot_error(context, volume)):
         message = f"snapshot {name} cannot be created: {error.message}"
