@@ -14,7 +14,8 @@ DISK_SIZE = ENV.fetch("VASTSKY_VAGRANT_DISK_SIZE", "2G")
 DISKS = %w[d1 d2]
 MACHINES = %w[mgr1 head1 head2 store1 store2 store3]
 NETWORKS = { "a" => "10.77.0", "b" => "10.78.0" }
-PACKAGES = Dir[File.join(__dir__, "build", "*_all.deb")].reject { |deb| deb.match?(/-doc_|-objects_|cockpit-/) }
+OPTIONAL = File.read(File.join(__dir__, "packaging", "optional-packages")).scan(/^[^#\s]+/)
+PACKAGES = Dir[File.join(__dir__, "build", "*_all.deb")].reject { |deb| OPTIONAL.include?(File.basename(deb)[/[^_]+/]) }
 
 Vagrant.configure("2") do |config|
   config.vm.box = "vastsky"

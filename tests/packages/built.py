@@ -9,7 +9,9 @@ from pathlib import Path
 import pytest
 
 TOOL_LIMIT_S = 300
-MAN_PAGES = Path(__file__).resolve().parents[2] / "docs/man"
+ROOT = Path(__file__).resolve().parents[2]
+MAN_PAGES = ROOT / "docs/man"
+OPTIONAL = re.findall(r"^[^#\s]+", (ROOT / "packaging/optional-packages").read_text(), re.M)
 TOUCHED_UNITS = {
     "vastskyd": {"vastskyd.service", "vastsky-notify.service"},
     "vastsky-csi": {"vastsky-csi.service"},
@@ -49,14 +51,7 @@ def tool(*command: str | Path, may_fail: bool = False) -> str:
 
 def all_debs(debs: tuple[Path, ...]) -> tuple[Path, ...]:
     """Adds the optional packages, which the guests do not get."""
-    optional = (
-        "cockpit-vastsky_*.deb",
-        "vastsky-objects_*.deb",
-        "vastsky-libvirt_*.deb",
-        "vastsky-proxmox_*.deb",
-        "vastsky-csi_*.deb",
-    )
-    return (*debs, *(deb for pattern in optional for deb in debs[0].parent.glob(pattern)))
+    return (*debs, *(deb for name in OPTIONAL for deb in debs[0].parent.glob(f"{name}_*.deb")))
 
 
 def read_deb(path: Path, work: Path) -> Package:

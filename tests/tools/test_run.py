@@ -1,0 +1,71 @@
+"""./run and the Vagrantfile agree with the packages and the programs that they start."""
+
+import re
+import runpy
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.packages.built import OPTIONAL, ROOT
+from tests.requirements import require_program
+from tools.lab import guestroot
+from vastskyd import __version__
+
+SCRIPT = (ROOT / "run").read_text()
+STANZAS = dict(
+    re.findall(
+        r"^Package: (\S+)(.*?)^Description:",
+        (ROOT / "packaging/debian/control").read_text(),
+        re.M | re.S,
+    )
+)
+REQUIRED = sorted(STANZAS.keys() - OPTIONAL)
+# The box's builder has no options, so it would start its work.
+PROGRAMS = sorted(set(re.findall(r" -m ((?:tools|tests)[\w.]+)", SCRIPT)) - {"tests.vagrant.box"})
+
+
+def package_names(output):
+    return sorted(re.findall(r"([\w-]+)_[\d.]+_all\.deb", output))
+
+
+def test_required_packages_can_be_installed_on_the_test_hosts():
+    assert set(OPTIONAL) < set(STANZAS)
+    available = {*guestroot.PACKAGES, *REQUIRED, "mount"}  # mount is part of every Debian system
+    for name in REQUIRED:
+        depends = re.search(r"^Depends:(.*(?:\n .*)*)", STANZAS[name], re.M)[1]
+        assert set(re.findall(r"(?:^|,)\s*(\w[\w.+-]*)", depends)) <= available, name
+
+
+def test_run_gives_the_test_hosts_the_required_packages():
+    functions = SCRIPT.partition("\ncommand=")[0].replace("${BASH_SOURCE[0]}", str(ROOT / "run"))
+    script = functions + '\nmake_package() { printf "%s\\n" "${@:2}"; }; host_debs'
+    assert package_names(subprocess.check_output(["bash", "-c", script], text=True)) == REQUIRED
+
+
+def test_vagrant_installs_the_required_packages(tmp_path):
+    ruby = require_program("ruby", "ruby")
+    for folder in ("build", "packaging"):
+        (tmp_path / folder).mkdir()
+    for name in ("Vagrantfile", "packaging/optional-packages"):
+        shutil.copy(ROOT / name, tmp_path / name)
+    for name in STANZAS:
+        (tmp_path / f"build/{name}_{__version__}_all.deb").touch()
+    program = "module Vagrant; def self.configure(_) end end; load ARGV[0]; puts PACKAGES"
+    output = subprocess.check_output([ruby, "-e", program, tmp_path / "Vagrantfile"], text=True)
+    assert package_names(output) == REQUIRED
+
+
+@pytest.mark.filterwarnings("ignore:.*found in sys.modules:RuntimeWarning")
+def test_programs_start_and_have_the_options_in_the_help(monkeypatch, capsys):
+    assert {"tools.bench", "tools.bench.objects", "tools.soak", "tests.sim"} < set(PROGRAMS)
+    for module in PROGRAMS:
+        monkeypatch.setattr(sys, "argv", [module, "--help"])
+        with pytest.raises(SystemExit) as ended:
+            runpy.run_module(module, run_name="__main__")
+        assert not ended.value.code, module
+    usage, code = SCRIPT.partition("<<'END'")[2].split("\nEND\n", 1)
+    option = re.compile(r"--[a-z][a-z-]*")
+    known = option.findall(capsys.readouterr().out + code)
+    assert set(option.findall(usage)) - set(known) == set()
