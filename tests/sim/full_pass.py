@@ -71,7 +71,7 @@ def _overlooked(manager: Manager) -> list[str]:
 
 def _indexed_wrongly(records: ClusterState) -> list[str]:
     """Returns the indexes that would be others if they were made anew."""
-    made = Indexes.of(records.disks.values(), records.extents.values(), records.volumes.values())
+    made = Indexes(records.disks.values(), records.extents.values(), records.volumes.values())
     numbers = records.indexes._numbers  # a superset, or empty until it is first used
     if numbers and not numbers >= made.volume_numbers():
         return [f"the index _numbers lacks {made.volume_numbers() - numbers}"]

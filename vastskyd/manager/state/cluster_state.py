@@ -67,7 +67,7 @@ class ClusterState:
 
     @cached_property
     def indexes(self) -> Indexes:
-        return Indexes.of(self.disks.values(), self.extents.values(), self.volumes.values())
+        return Indexes(self.disks.values(), self.extents.values(), self.volumes.values())
 
     def the_cluster(self) -> Cluster:
         for cluster in self.cluster.values():

@@ -2,9 +2,10 @@
 
 from bisect import bisect_left, insort
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from copy import copy
-from typing import TypeVar
+from operator import attrgetter
+from typing import Any, Final, TypeVar
 
 from vastskyd.manager.state.layered_table import LayeredTable
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
@@ -19,7 +20,41 @@ T = TypeVar("T")
 
 GROWN_POOL = "grown pool"
 """The tag of volumes without snapshots whose pool has been extended or added."""
-_GROUPS = ("attached_on", "standby_for", "used_on", "store_parts")
+
+
+def _tags(volume: Volume) -> Collection[str]:
+    if volume.pool is None:
+        return volume.labels and selectors(volume.labels)
+    snapshots = volume.pool.snapshots
+    tags = selectors(volume.labels) | {f"@{each.name}" for each in snapshots if not each.automatic}
+    return tags | {GROWN_POOL} if volume.segments[1:] and not snapshots else tags
+
+
+# Both the constructor and `follow` fill the attributes that these two tables name.
+_SETS: Final[dict[type, dict[str, Callable[[Any], object]]]] = {
+    Disk: {
+        "online": lambda disk: disk.state is DiskState.ONLINE,
+        "slow_flush": attrgetter("flush.slow"),
+    },
+    Volume: {
+        "scheduled": attrgetter("is_scheduled"),
+        "auto_legs": attrgetter("auto_legs"),
+        "outside_class": attrgetter("outside_class"),
+    },
+}
+"""The sets of IDs, each with the condition for its members."""
+_GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[str]]]]] = {
+    Disk: {"disks_of": lambda disk: (disk.node,)},
+    Volume: {
+        "attached_on": lambda v: (v.attachment.head,) if v.attachment else (),
+        "standby_for": attrgetter("standby"),
+        "used_on": lambda v: v.uses and [use.node for use in v.uses],
+        "store_parts": lambda v: (v.serving.store.store,) if v.serving and v.serving.store else (),
+        "tagged": _tags,
+    },
+}
+"""The sets of IDs by key, each with the keys of a record. Unused keys are removed."""
+_COPIED: Final = {"on_disk", "used_bytes", "shapes", *_GROUPS[Disk], *_GROUPS[Volume]} - {"tagged"}
 
 
 class Indexes:
@@ -27,7 +62,7 @@ class Indexes:
 
     `on_disk` holds the sorted extents of each disk and `used_bytes` their total length. `in_work`
     holds the extents that are being prepared or deleted, `disks_of` the disks of each node, and
-    `online` the disks in that state.
+    `online` and `slow_flush` the disks with these properties.
 
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
@@ -39,38 +74,38 @@ class Indexes:
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
     """
 
-    def __init__(self) -> None:
-        self.on_disk: dict[DiskId, tuple[ExtentId, ...]] = {}
-        self.used_bytes: dict[DiskId, int] = {}
-        self.in_work: frozenset[ExtentId] = frozenset()
-        self.disks_of: dict[NodeId, frozenset[DiskId]] = {}
-        self.attached_on: dict[NodeId, frozenset[VolumeId]] = {}
-        self.standby_for: dict[NodeId, frozenset[VolumeId]] = {}
-        self.used_on: dict[NodeId, frozenset[VolumeId]] = {}
-        self.store_parts: dict[VolumeId, frozenset[VolumeId]] = {}
-        self.tagged: dict[str, frozenset[VolumeId]] = {}
-        self.single = 0
+    online: frozenset[DiskId]
+    slow_flush: frozenset[DiskId]
+    scheduled: frozenset[VolumeId]
+    auto_legs: frozenset[VolumeId]
+    outside_class: frozenset[VolumeId]
+    disks_of: dict[NodeId, frozenset[DiskId]]
+    attached_on: dict[NodeId, frozenset[VolumeId]]
+    standby_for: dict[NodeId, frozenset[VolumeId]]
+    used_on: dict[NodeId, frozenset[VolumeId]]
+    store_parts: dict[VolumeId, frozenset[VolumeId]]
+    tagged: dict[str, frozenset[VolumeId]]
+
+    def __init__(
+        self,
+        disks: Collection[Disk] = (),
+        extents: Iterable[Extent] = (),
+        volumes: Collection[Volume] = (),
+    ) -> None:
+        self._index_extents(extents)
+        self._index(Disk, disks)
+        self._index(Volume, volumes)
+        self.named = {volume.name: volume.id for volume in volumes}
+        self.single = self.volume_bytes = self.deletions = 0
         self.shapes: Counter[tuple[Layout, int]] = Counter()
-        self.volume_bytes = 0
-        self.named: dict[str, VolumeId] = {}
-        self.online: frozenset[DiskId] = frozenset()
-        self.slow_flush: frozenset[DiskId] = frozenset()
-        self.scheduled: frozenset[VolumeId] = frozenset()
-        self.auto_legs: frozenset[VolumeId] = frozenset()
-        self.outside_class: frozenset[VolumeId] = frozenset()
-        self.deletions = 0
+        for volume in volumes:
+            self._count(volume, 1)
         self._names: list[str] | None = None
         self._numbers: set[int] = set()
 
-    @classmethod
-    def of(
-        cls, disks: Iterable[Disk], extents: Iterable[Extent], volumes: Iterable[Volume]
-    ) -> "Indexes":
-        made = cls()
+    def _index_extents(self, extents: Iterable[Extent]) -> None:
         on_disk: dict[DiskId, list[ExtentId]] = defaultdict(list)
         used_bytes: dict[DiskId, int] = defaultdict(int)
-        disks_of: dict[NodeId, set[DiskId]] = defaultdict(set)
-        attached_on: dict[NodeId, set[VolumeId]] = defaultdict(set)
         in_work = set()
         ready = ExtentState.READY
         for extent in extents:
@@ -79,52 +114,23 @@ class Indexes:
             used_bytes[disk] += extent.length_bytes
             if extent.state is not ready:
                 in_work.add(extent.id)
-        online = set()
-        for each in disks:
-            disks_of[each.node].add(each.id)
-            if each.state is DiskState.ONLINE:
-                online.add(each.id)
-        scheduled, auto_legs, outside_class = set(), set(), set()
-        standby_for: dict[NodeId, set[VolumeId]] = defaultdict(set)
-        used_on: dict[NodeId, set[VolumeId]] = defaultdict(set)
-        tagged: dict[str, set[VolumeId]] = defaultdict(set)
-        for volume in volumes:
-            for tag in _tags(volume) if volume.labels or volume.pool else ():
-                tagged[tag].add(volume.id)
-            for use in volume.uses:
-                used_on[use.node].add(volume.id)
-            made._count(volume, 1)
-            for head in volume.standby:
-                standby_for[head].add(volume.id)
-            if volume.is_scheduled:
-                scheduled.add(volume.id)
-            if volume.auto_legs:
-                auto_legs.add(volume.id)
-            if volume.outside_class:
-                outside_class.add(volume.id)
-            if volume.serving is not None:
-                _regroup(made.store_parts, _stores, None, volume)
-            made.named[volume.name] = volume.id
-            if volume.attachment is not None:
-                attached_on[volume.attachment.head].add(volume.id)
-        made.on_disk = {disk: tuple(sorted(found)) for disk, found in on_disk.items()}
-        made.used_bytes = dict(used_bytes)
-        made.disks_of = {node: frozenset(found) for node, found in disks_of.items()}
-        made.attached_on = {head: frozenset(found) for head, found in attached_on.items()}
-        made.standby_for = {head: frozenset(found) for head, found in standby_for.items()}
-        made.used_on = {node: frozenset(found) for node, found in used_on.items()}
-        made.tagged = {tag: frozenset(found) for tag, found in tagged.items()}
-        made.in_work = frozenset(in_work)
-        made.online = frozenset(online)
-        made.scheduled = frozenset(scheduled)
-        made.auto_legs = frozenset(auto_legs)
-        made.outside_class = frozenset(outside_class)
-        return made
+        self.on_disk = {disk: tuple(sorted(found)) for disk, found in on_disk.items()}
+        self.used_bytes, self.in_work = dict(used_bytes), frozenset(in_work)
+
+    def _index(self, kind: type, records: Collection[Disk | Volume]) -> None:
+        for name, is_member in _SETS[kind].items():
+            setattr(self, name, frozenset(each.id for each in filter(is_member, records)))
+        for name, keys_of in _GROUPS[kind].items():
+            groups = defaultdict(list)
+            for record in records:
+                for key in keys_of(record):
+                    groups[key].append(record.id)
+            setattr(self, name, {key: frozenset(ids) for key, ids in groups.items()})
 
     def copy(self) -> "Indexes":
         """Returns a copy that can be changed with `follow`."""
         made = copy(self)
-        for name in ("on_disk", "used_bytes", "disks_of", "shapes", *_GROUPS):
+        for name in _COPIED:
             setattr(made, name, getattr(self, name).copy())
         made.named, made.tagged = LayeredTable(self.named), LayeredTable(self.tagged)
         return made
@@ -156,34 +162,22 @@ class Indexes:
         """Updates the indexes for a record that was replaced, added (no `old`) or deleted (no
         `new`).
         """
-        match old or new:
-            case Extent() as extent:
-                self._follow_extent(extent, new)
-            case Disk() as disk:
-                _move(self.disks_of, _disk_at(old), _disk_at(new))
-                is_online = isinstance(new, Disk) and new.state is DiskState.ONLINE
-                self.online = _with(self.online, disk.id, is_online)
-                is_slow = isinstance(new, Disk) and new.flush.slow
-                self.slow_flush = _with(self.slow_flush, disk.id, is_slow)
-            case Volume() as volume:
-                before, after = (each if isinstance(each, Volume) else None for each in (old, new))
-                self._follow_volume(volume.id, before, after)
+        record = old or new
+        if isinstance(record, Extent):
+            self._follow_extent(record, new)
+        elif isinstance(record, Disk | Volume):
+            for name, is_member in _SETS[type(record)].items():
+                setattr(self, name, _with(getattr(self, name), record.id, new and is_member(new)))
+            for name, keys_of in _GROUPS[type(record)].items():
+                before, after = (keys_of(each) if each else () for each in (old, new))
+                if before != after:
+                    _toggle(getattr(self, name), set(before) ^ set(after), record.id)
+            self._follow_name(old, new)
+            self._count(new, 1)
+            self._count(old, -1)
 
-    def _follow_volume(self, key: VolumeId, old: Volume | None, new: Volume | None) -> None:
-        self.auto_legs = _with(self.auto_legs, key, new and new.auto_legs)
-        self.outside_class = _with(self.outside_class, key, new and new.outside_class)
-        self.scheduled = _with(self.scheduled, key, new and new.is_scheduled)
-        _move(self.attached_on, _volume_at(old), _volume_at(new))
-        _regroup(self.standby_for, lambda each: each.standby, old, new)
-        _regroup(self.used_on, lambda each: (use.node for use in each.uses), old, new)
-        _regroup(self.tagged, _tags, old, new)
-        _regroup(self.store_parts, _stores, old, new)
-        self._follow_name(old, new)
-        self._count(new, 1)
-        self._count(old, -1)
-
-    def _count(self, volume: Volume | None, sign: int) -> None:
-        if volume is not None:
+    def _count(self, volume: Record | None, sign: int) -> None:
+        if isinstance(volume, Volume):
             self.single += sign * (volume.copies == 1)
             self.volume_bytes += sign * volume.usable_bytes
             shape = volume.layout, volume.copies
@@ -233,44 +227,9 @@ def _with(members: frozenset[T], member: T, is_wanted: object) -> frozenset[T]:
     return members if bool(is_wanted) == (member in members) else members ^ {member}
 
 
-def _tags(volume: Volume) -> set[str]:
-    snapshots = () if volume.pool is None else volume.pool.snapshots
-    tags = selectors(volume.labels) | {f"@{each.name}" for each in snapshots if not each.automatic}
-    return tags | {GROWN_POOL} if volume.pool and volume.segments[1:] and not snapshots else tags
-
-
-def _disk_at(record: Record | None) -> tuple[NodeId, DiskId] | None:
-    return (record.node, record.id) if isinstance(record, Disk) else None
-
-
-def _volume_at(record: Record | None) -> tuple[NodeId, VolumeId] | None:
-    if not isinstance(record, Volume) or record.attachment is None:
-        return None
-    return record.attachment.head, record.id
-
-
-def _stores(volume: Volume) -> tuple[VolumeId, ...]:
-    return (volume.serving.store.store,) if volume.serving and volume.serving.store else ()
-
-
-def _regroup(
-    index: dict[K, frozenset[VolumeId]],
-    keys_of: Callable[[Volume], Iterable[K]],
-    old: Volume | None,
-    new: Volume | None,
-) -> None:
-    """Updates an index in which a volume can have several keys. Unused keys are removed."""
-    before, after = ({(key, v.id) for key in keys_of(v)} if v else set() for v in (old, new))
-    for key, volume in before ^ after:
-        index[key] = index.get(key, frozenset()) ^ {volume}
+def _toggle(index: dict[K, frozenset[T]], keys: Iterable[K], member: T) -> None:
+    """Adds the member to the groups that lack it, and removes it from the others."""
+    for key in keys:
+        index[key] = index.get(key, frozenset()) ^ {member}
         if not index[key]:
             del index[key]
-
-
-def _move(index: dict[K, frozenset[T]], old: tuple[K, T] | None, new: tuple[K, T] | None) -> None:
-    if old == new:
-        return
-    if old is not None:
-        index[old[0]] = index[old[0]] - {old[1]}
-    if new is not None:
-        index[new[0]] = index.get(new[0], frozenset()) | {new[1]}
