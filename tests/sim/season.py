@@ -11,7 +11,7 @@ import random
 from collections import Counter
 from enum import StrEnum
 
-from tests.sim import survey
+from tests.sim import runs, survey
 from tests.sim.accidents import BOUNDED, DISK_BYTES, HOUR_S, KINDS, Accidents
 from tests.sim.cluster import (
     APART,
@@ -403,4 +403,4 @@ def run(
             if trace is not None:
                 trace.extend(season.world.trace)
 
-    loop.run(main(), (hours + 100) * HOUR_S)
+    runs.run(main(), (hours + 100) * HOUR_S)

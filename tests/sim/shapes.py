@@ -7,12 +7,12 @@ from typing import Any
 
 import msgspec
 
+from tests.sim import runs
 from tests.sim.cluster import APART, POLICY, TOGETHER, TUNING, SimCluster
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.cluster.records import FailureDomain, Role
 from vastskyd.model.units import GIB, MIB, align_up
 from vastskyd.node.cluster_node import Tuning
-from vastskyd.simulator import loop
 from vastskyd.simulator.cluster import Shape
 from vastskyd.simulator.world import PLAIN_HARDWARE, Hardware
 
@@ -103,4 +103,4 @@ def simulate(
         await body(cluster)
         cluster.world.check()
 
-    loop.run(main(), limit_s)
+    runs.run(main(), limit_s)

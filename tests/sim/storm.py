@@ -8,6 +8,7 @@ import asyncio
 import random
 from functools import partial
 
+from tests.sim import runs
 from tests.sim.cluster import APART, TOGETHER, SimCluster, kept_apart, with_managers
 from tests.sim.fixtures.fault_plans import RandomFaults
 from tests.sim.invariants import Invariants
@@ -28,7 +29,6 @@ from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB, format_size
-from vastskyd.simulator import loop
 from vastskyd.simulator.faults import Fault, FaultKind
 
 STORM_S = 60.0
@@ -115,7 +115,7 @@ class Storm:
                 if trace is not None:
                     trace.extend(storm.world.trace)
 
-        loop.run(main(), LIMIT_S)
+        runs.run(main(), LIMIT_S)
 
     async def run(self) -> None:
         await self.cluster.enrol_all()
