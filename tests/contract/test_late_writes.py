@@ -30,7 +30,7 @@ TRIES = 600
 
 @pytest.fixture
 def nodes_over_sockets(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(qmp_commands, "add_node", over_socket(qmp_commands.add_node))
+    monkeypatch.setattr(qmp_commands, "add_aio_node", over_socket(qmp_commands.add_aio_node))
 
 
 async def connect(

@@ -25,7 +25,7 @@ from vastskyd.model.device_names import use_server_name, write_back_name
 from vastskyd.model.units import MIB
 from vastskyd.ports.transport import Export
 from vastskyd.ports.use_servers import UseExport
-from vastskyd.transports.nbd import target
+from vastskyd.transports.nbd import io_threads, target
 from vastskyd.transports.nbd.handshake import WRITE_THROUGH, negotiate
 
 __all__ = ["world"]
@@ -130,6 +130,24 @@ async def early_writes(world, serve, flags, sector_bytes=512):
 )
 async def test_acknowledged_write_is_durable(world, serve, flags, sector_bytes):
     assert await early_writes(world, serve, flags, sector_bytes) == {1: [], 32: []}
+
+
+@pytest.mark.parametrize("counters", [{}, {"aio-max-nr": 65536, "aio-nr": 65000}], ids=str)
+async def test_write_is_durable_on_a_host_without_aio_requests(
+    world, counters, monkeypatch, tmp_path
+):
+    for name, value in counters.items():
+        (tmp_path / name).write_text(f"{value}\n")
+    monkeypatch.setattr(io_threads, "_AIO_COUNTERS", tmp_path)
+
+    async def without_aio(world, device):
+        found = await extent(world, device)
+        async with world.exports._server(HEAD) as qmp:
+            nodes = await qmp.execute("query-named-block-nodes", 5, flat=True)
+        assert "blklogwrites" in {node["drv"] for node in nodes}
+        return found
+
+    assert await early_writes(world, without_aio, (0,)) == {1: [], 32: []}
 
 
 async def test_cached_writes_are_detected(world):

@@ -41,7 +41,7 @@ async def test_no_old_write_arrives_after_end_paths(
 ) -> None:
     """QEMU reads fewer than 64 requests of a connection at once. The others wait in its socket."""
     disk = HoldingDisk(world.systemd.run_directory / "disk", holds=1_000)
-    monkeypatch.setattr(qmp_commands, "add_node", over_socket(qmp_commands.add_node))
+    monkeypatch.setattr(qmp_commands, "add_aio_node", over_socket(qmp_commands.add_aio_node))
     server = world.server(HEAD)
     await world.exports.ensure_server(server)
     await world.exports.add(EXPORT, str(disk.path))

@@ -26,7 +26,7 @@ BLOCK = b"y" * 512
 async def hang(world: QemuWorld, disk: HoldingDisk) -> None:
     """Exports the disk, until a write to it times out and the head asks to reconnect."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(qmp_commands, "add_node", over_socket(qmp_commands.add_node))
+        patch.setattr(qmp_commands, "add_aio_node", over_socket(qmp_commands.add_aio_node))
         await world.exports.add(HUNG, str(disk.path))
     with closing(NbdClient(world.server(HEAD).port, HUNG.name)) as client:
         send_write(client, BLOCK)

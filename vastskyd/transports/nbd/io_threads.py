@@ -15,9 +15,11 @@ from vastskyd.transports.nbd.qmp_commands import Command, major_version
 
 # Further disks share these threads.
 SERVER_MAX = 8
-# Each thread reserves 1,024 of the host's AIO requests (MAX_EVENTS in block/linux-aio.c).
-# vastsky-export@.service raises fs.aio-max-nr to leave enough for all of them.
 HOST_MAX = 32
+# A thread reserves these at its first request (MAX_EVENTS in block/linux-aio.c).
+# vastsky-export@.service raises fs.aio-max-nr to leave enough for all threads.
+_THREAD_REQUESTS = 1024
+_AIO_COUNTERS = Path("/proc/sys/fs")
 
 # QEMU 7.2 closes a connection in the export's thread, and then aborts (nbd/server.c, nbd_trip;
 # blockdev-nbd.c, nbd_blockdev_client_closed). 10.0 moves to the main thread first, but starts
@@ -28,6 +30,12 @@ _FIRST_SAFE_MAJOR = 10
 def are_safe(version: object) -> bool:
     """Decodes query-version, and returns whether this QEMU can run NBD exports in threads."""
     return major_version(version) >= _FIRST_SAFE_MAJOR
+
+
+def has_aio_requests() -> bool:
+    """Returns whether all threads of this host could still set up Linux AIO."""
+    most, used = (sysfs.attribute(_AIO_COUNTERS / name) for name in ("aio-max-nr", "aio-nr"))
+    return int(most or 0) - int(used or 0) >= HOST_MAX * _THREAD_REQUESTS
 
 
 def thread_id(device: str) -> str:

@@ -118,8 +118,9 @@ def export_id(export: Export) -> str:
     return text
 
 
-def add_node(export: Export, device: str) -> Command:
-    """Returns the command that opens the device.
+def add_aio_node(export: Export, device: str) -> Command:
+    """Returns the command that opens the device for Linux AIO. Without free AIO requests, QEMU
+    silently falls back to its thread pool, where only `add_node` is safe.
 
     It ignores discards: some disks return arbitrary data for discarded blocks, so the legs of a
     segment would differ, and every scrub would report it.
@@ -139,8 +140,8 @@ def add_node(export: Export, device: str) -> Command:
     }
 
 
-def add_threaded_node(export: Export, device: str) -> Command:
-    """Returns the command that opens the device for QEMU's thread pool instead of Linux AIO.
+def add_node(export: Export, device: str) -> Command:
+    """Returns the command that opens the device for QEMU's thread pool, which is slower.
 
     Devices on a volume need that: submitting a write to md blocks while a leg queues I/O, which
     would stall the whole server. QEMU also uses the pool for writes to parts of a sector.
@@ -150,7 +151,7 @@ def add_threaded_node(export: Export, device: str) -> Command:
     flushes instead, and does so correctly (block/io.c, bdrv_driver_pwritev). blklogwrites is such a
     driver, and passes all other requests on. Its log is discarded.
     """
-    name, node = add_node(export, device)
+    name, node = add_aio_node(export, device)
     without_fua = {"driver": "blklogwrites", "log": {"driver": "null-co"}}
     return name, node | without_fua | {"file": node["file"] | {"aio": "threads"}}
 
@@ -168,7 +169,7 @@ def add_volume_node(export: Export, device: str) -> Command:
     It passes discards on, which only a thin device accepts. Image locking would keep the servers of
     other users from opening the device.
     """
-    name, node = add_threaded_node(export, device)
+    name, node = add_node(export, device)
     return name, node | {"discard": "unmap", "file": node["file"] | {"locking": "off"}}
 
 
@@ -193,7 +194,7 @@ def with_promise(add: Command, objects: object) -> Command:
     """Returns the command so that a write-through export tells its head to omit flushes.
 
     `objects` is qom-list of /objects. Servers that 0.4.0 started lack the marker from
-    start_server; they can acknowledge a write before its flush (see add_threaded_node).
+    start_server; they can acknowledge a write before its flush (see add_node).
     """
     name, arguments = add
     items = objects if isinstance(objects, list) else []

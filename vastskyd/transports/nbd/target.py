@@ -206,8 +206,8 @@ class QemuExports:
                         f"extent {export.extent} is served to {other.head} at epoch {other.epoch}",
                         hint="remove that export first",
                     )
-            threaded = unaligned or _is_clone_source(device)
-            add_node = qmp_commands.add_threaded_node if threaded else qmp_commands.add_node
+            threaded = unaligned or _is_clone_source(device) or not io_threads.has_aio_requests()
+            add_node = qmp_commands.add_node if threaded else qmp_commands.add_aio_node
             try:
                 await self._ensure_thread(export.head, device)
                 async with self._server(export.head) as qmp:
