@@ -54,6 +54,15 @@ async def test_only_a_cache_that_vastskyd_disabled_is_restored(world: LabWorld, 
         assert await cache_is_enabled(disk) == await gets_flushes(disk) == is_enabled
 
 
+async def test_a_cache_that_was_disabled_unnoticed_stays_off(world: LabWorld, disk: str) -> None:
+    """The state that sdparm leaves."""
+    await set_cache(disk, "write through")
+    await set_cache(disk, "temporary write back")
+    await world.disks.turn_off_write_cache(disk)
+    await world.disks.restore_write_cache(disk)
+    assert not await cache_is_enabled(disk)
+
+
 async def test_a_cache_that_returned_unnoticed_is_found(world: LabWorld, disk: str) -> None:
     """As after a reset of a disk whose cache release 0.3.0 disabled."""
     await set_cache(disk, "write back")

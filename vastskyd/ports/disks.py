@@ -106,7 +106,7 @@ class Disks(Protocol):
         cannot. A reset may clear the setting."""
 
     async def restore_write_cache(self, path: str) -> None:
-        """Undoes `turn_off_write_cache` if the kernel has kept sending flushes to the disk."""
+        """Enables a cache that `turn_off_write_cache` has disabled since the boot, and no other."""
 
     async def time_flush(self, path: str) -> tuple[float, float]:
         """Returns the shortest times in seconds for a durable write and for a read of the scratch

@@ -14,7 +14,7 @@ import fcntl
 import os
 import struct
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from vastskyd.kernel import direct_io, sysfs
@@ -23,6 +23,8 @@ from vastskyd.model.device_names import parse_extent_uuid
 from vastskyd.model.errors import DeviceError
 
 _CLASS = Path("/sys/class/block")
+# Has a file for each SCSI disk whose cache vastskyd has disabled since the boot.
+_DISABLED = Path("/run/vastsky/disabled-caches")
 _THROUGH = "write through"
 # Changes only what the kernel assumes (drivers/scsi/sd.c, cache_type_store).
 _KEEP_FLUSHING = "temporary write back"
@@ -67,15 +69,17 @@ def turn_off(path: str) -> None:
 
 
 def restore(path: str) -> None:
-    """Enables the cache of a SCSI disk that is in the state in which `turn_off` leaves it.
+    """Enables the cache of a SCSI disk if `turn_off` has disabled it. sysfs cannot tell, because it
+    also misses an administrator's sdparm (drivers/scsi/sd.c, cache_type_show).
 
-    If the kernel knows that a cache is off, an administrator may have disabled it, and writes in
-    flight have lost their FUA flag (block/blk-core.c, submit_bio_noacct).
+    If the kernel has since learned that the cache is off, writes in flight have lost their FUA
+    flag (block/blk-core.c, submit_bio_noacct).
     """
     disk = _CLASS / sysfs.kernel_name(path)
     setting = _scsi_setting(disk)
-    if setting is None or _is_through(disk):
+    if setting is None or not _mark(disk).exists() or _is_through(disk):
         return
+    _mark(disk).unlink()
     with _opened(disk) as fd:
         if _scsi_cache_is_on(fd) is not False:
             return
@@ -84,6 +88,10 @@ def restore(path: str) -> None:
     if _is_through(disk):  # also if the kernel could not read the result back
         sysfs.write_attribute(setting, _KEEP_FLUSHING)
         raise DeviceError(f"{path} did not enable its write cache")
+
+
+def _mark(disk: Path) -> Path:
+    return _DISABLED / f"{disk.name}-{sysfs.sequence(disk)}"
 
 
 def is_present(disk: Path) -> bool:
@@ -139,6 +147,10 @@ def _turn_off_scsi(disk: Path, setting: Path) -> bool:
     sysfs.write_attribute(setting, _THROUGH)  # the kernel reads the result back from the disk
     is_off = _is_through(disk)
     sysfs.write_attribute(setting, _KEEP_FLUSHING)
+    if is_on and is_off:
+        with suppress(OSError):  # the cache then merely stays off
+            _DISABLED.mkdir(parents=True, exist_ok=True)
+            _mark(disk).touch()
     return is_off
 
 
