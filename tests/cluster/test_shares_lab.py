@@ -67,6 +67,7 @@ modprobe nfsd
 mountpoint -q /proc/fs/nfsd || mount -t nfsd nfsd /proc/fs/nfsd
 rpc.nfsd --no-nfs-version 3 2
 """
+LEASES = "cat /proc/sys/fs/leases-enable"
 OWN_STATE = """\
 cat /etc/{exports,passwd,group,samba/smb.conf} /proc/fs/nfsd/{threads,versions,nfsv4leasetime}
 ls /var/lib/nfs
@@ -147,9 +148,11 @@ def test_a_share_is_usable_at_once_beside_the_heads_own_servers(cluster: Cluster
         shown = f"(journalctl -b -o cat; vastskyctl share show docs --json) | {secrets}"
         assert cluster[name].run(shown, 120, check=False).stdout == "0\n"
     assert output(head, OWN_STATE) == own_state
+    assert output(head, LEASES) == "0"
     head.run("rpc.nfsd 0 && umount /proc/fs/nfsd && systemctl stop own-smbd", 60)
     client.run(f"touch {NFS}/later {SMB}/last && umount {NFS} {SMB}", 120)
     share.delete()
+    eventually("file leases work again", lambda: output(head, LEASES) == "1", 30)
 
 
 def test_shares_survive_killed_processes_and_move_independently(cluster: Cluster) -> None:
@@ -175,6 +178,7 @@ def test_shares_survive_killed_processes_and_move_independently(cluster: Cluster
         eventually("it restarts", lambda s=step, o=old: invocation(share, s) not in ("", o), 60)
         keep_writing(writers)
         wait_until_served(cluster, share.name, HEAD)
+        assert output(head, LEASES) == "0"
 
     old = invocation(share, "net")
     head.run(f"ip -netns vastsky-{share.id} link delete service")

@@ -33,6 +33,7 @@ EXPOSURE_MOST = {
     "vastsky-mount@.service": 47,
     "vastsky-net@.service": 42,
     "vastsky-nfs@.service": 49,
+    "vastsky-leases.service": 17,
     "vastsky-address@.service": 48,
     "vastsky-etcd.service": 12,
     "vastsky-file@.service": 35,
@@ -119,6 +120,7 @@ OPEN = {
         "PrivateUsers",
     },
     "vastsky-let-go.service": DAEMON_OPEN | {"PrivateTmp"},  # neither /tmp nor a folder in it
+    "vastsky-leases.service": ANY_OPEN | {"PrivateUsers", "ProtectKernelTunables"},
     "vastsky-attach@.service": ANY_OPEN | {"PrivateUsers"},
     # smbd acts as each of its users.
     "vastsky-smb@.service": ANY_OPEN
