@@ -76,21 +76,23 @@ def test_enrolment_and_status_suggest_write_back():
     run(body)
 
 
-@pytest.mark.parametrize("rotational", [False, True])
-def test_own_disk_keeps_its_cache_and_loses_no_write(rotational):
+@pytest.mark.parametrize(
+    "traits", [{}, {"rotational": True}, {"drive": "/dev/sda", "flush_s": 0.0001}], ids=str
+)
+def test_own_disk_keeps_its_cache_and_loses_no_write(traits):
     async def body(cluster):
         host = await attached(cluster)
         (media,) = host.media
         assert media.cache is not None
         (array,) = (await observe(cluster.world.ports(HEAD).kernel)).arrays.values()
-        assert len(array.write_mostly) == (not rotational)
+        assert len(array.write_mostly) == (not media.rotational)
         for tag in (7, 8):  # the first round makes md flush its bitmap
             for grain in range(GRAINS):
                 await host.write("v", grain, tag)
         media.power_cut(random.Random(1))
         assert list(media.data.values()).count(8) == GRAINS
 
-    run(body, rotational=rotational)
+    run(body, **traits)
 
 
 @pytest.mark.parametrize("traits", [{"flush_s": 0.0001}, {"fua": True}, {"cache": None}], ids=str)
@@ -155,10 +157,19 @@ def test_leg_that_had_stayed_direct_is_rebuilt_through_the_export_server():
     run(body, below_swap=UNTRACED)
 
 
-def test_single_host_maps_its_disks_directly():
+def test_journal_on_an_own_partition_uses_the_export_server():
     async def body(cluster):
-        await attached(cluster, "n1")
-        assert await is_direct(cluster, "n1")
+        await attached(cluster, "n1", layout=Layout.RAID6)
+        assert not await is_direct(cluster, "n1")
+
+    run(body, lambda: parity_cluster(1, 5, disks=1), drive="/dev/sda")
+
+
+@pytest.mark.parametrize("cache", CacheMode)
+def test_single_host_maps_its_disks_directly_without_write_back(cache):
+    async def body(cluster):
+        await attached(cluster, "n1", cache=cache)
+        assert await is_direct(cluster, "n1") == (cache is CacheMode.WRITE_THROUGH)
         assert not await advice(cluster)
 
     run(body, lambda: parity_cluster(1, 1, disks=2))

@@ -69,6 +69,30 @@ MUTANTS = (
         ("parity | self._restored", "self._restored"),
         "tests/sim/test_slow_flushes.py::test_cache_stays_off_below_parity",
     ),
+    mutant(
+        "foreign-cache-restored",
+        "a cache that the administrator has disabled is enabled",
+        "vastskyd/udev/write_cache.py",
+        (
+            "    if is_on is False or (is_on is None and _is_through(disk)):\n        return True\n",
+            "    is_on = True\n",
+        ),
+        "tests/udev/test_write_cache.py",
+    ),
+    mutant(
+        "partition-mapped-directly",
+        "md ignores the failed flushes of a head's own partition",
+        "vastskyd/storage/enrolled_disks.py",
+        ("needs_export = block.partition or ", "needs_export = "),
+        "tests/sim/test_slow_flushes.py::test_own_disk_keeps_its_cache_and_loses_no_write",
+    ),
+    mutant(
+        "aio-without-requests",
+        "an export falls back to the thread pool, where QEMU 10.0 skips flushes",
+        "vastskyd/transports/nbd/target.py",
+        (" or not io_threads.has_aio_requests()", ""),
+        "tests/transports/test_durability.py::test_write_is_durable_on_a_host_without_aio_requests",
+    ),
     # --- iSCSI and NVMe ---------------------------------------------------------------------
     mutant(
         "target-write-cache-stays",

@@ -88,12 +88,13 @@ class EnrolledDisk:
     @property
     def flush(self) -> FlushProfile:
         """The kernel merges the flushes of durable writes only without FUA (block/blk-flush.c).
-        Partitions and loop devices keep their cache even if they are mapped directly. Swap must
-        not wait for a local export server, which needs memory to complete a write."""
+        A partition's cache stays enabled, and md would ignore a medium error of its flush. A loop
+        device reports EIO instead, which fails the leg's path. Swap must not wait for a local
+        export server, which needs memory to complete a write."""
         measured, block = self.description.flush, self.block
         slow = measured.slow and block.has_cache
-        is_direct = block.fua or block.partition or block.file or block.below_swap
-        keeps_cache = slow and not is_direct
+        needs_export = block.partition or (slow and not (block.fua or block.file))
+        keeps_cache = needs_export and block.has_cache and not block.below_swap
         return FlushProfile(latency_us=measured.latency_us, slow=slow, keeps_cache=keeps_cache)
 
 

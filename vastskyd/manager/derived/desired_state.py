@@ -166,7 +166,7 @@ def _is_looped_back(
     A write-back leg needs NBD's errors: dm-multipath passes a disk's own on to md, which ignores
     those of flushes. NBD also hides a disk's integrity profile, which md requires to be the same on
     all legs (drivers/md/md.c, mddev_stack_new_rdev). A direct raid1 leg with a remote peer runs
-    without the disk's cache, which costs more than NBD if flushes are slow.
+    without the disk's cache, which a partition cannot, and which is slow if flushes are.
     """
     if is_cached(volume, segment) and leg in segment.legs:
         return True
@@ -177,7 +177,8 @@ def _is_looped_back(
         return True
     if traits.parity_legs:
         return bool(disk.drive or disk.file)
-    if not (disk.flush.keeps_cache and traits.has_array) or is_journal(segment.index):
+    is_uncached = is_journal(segment.index) and not disk.drive
+    if is_uncached or not (disk.flush.keeps_cache and traits.has_array):
         return False
     peers = (context.records.disk_of(each.extent) for each in segment.all_legs())
     return any(peer is None or peer.node != disk.node for peer in peers)

@@ -12,7 +12,8 @@ class FlushProfile(SparseRecord):
     """The time for a small write and a flush; 0 until it was measured."""
     slow: bool = False
     keeps_cache: bool = False
-    """Concurrent writes share its slow flushes, so even its own head uses the export server."""
+    """Even its own head uses the export server: it is a partition, or concurrent writes share its
+    slow flushes."""
 
 
 def classify(durable_write_s: float, cached_read_s: float) -> FlushProfile:

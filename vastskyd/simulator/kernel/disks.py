@@ -308,6 +308,7 @@ class FakeDisks:
             found=found,
             member=member,
             aliases=(*names[1:], *([media.file] if media.file else ())),
+            partition=bool(media.drive and not media.file),
             drive=media.drive,
             file=media.file,
             sector_bytes=media.sector_bytes,
