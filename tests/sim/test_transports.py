@@ -7,9 +7,11 @@ import pytest
 from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.volumes import at_the_end, attached, simulate
+from vastskyd.manager.commands import transports
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Encryption, Transport
+from vastskyd.model.cluster.records import Encryption, Layout, Transport
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.write_cache import WriteCache
 
 HEAD = "h1"
@@ -144,5 +146,50 @@ def test_volumes_keep_their_transport_when_the_records_are_rebuilt(transport: Tr
         await cluster.until("it is whole", 60, cluster.redundant)
         assert await by(cluster, transport)
         await at_the_end(cluster, HEAD)
+
+    simulate(body, plain)
+
+
+MIRROR = {"size_bytes": 8 * MIB, "layout": Layout.MIRROR}
+
+
+def test_no_request_combines_a_mirror_with_nvme() -> None:
+    async def body(cluster: SimCluster) -> None:
+        async def refuse(request) -> None:
+            with pytest.raises(ConflictError, match="failed flush"):
+                await cluster.ask(request)
+
+        await cluster.ask(requests.SetClusterTransport(transport=Transport.NVME))
+        await refuse(requests.CreateVolume(name="v", transport=Transport.NVME, **MIRROR))
+        await cluster.create("w", 8 * MIB)
+        await refuse(requests.SetLayout(volume="w", layout=Layout.MIRROR))
+        await cluster.do(requests.CreateVolume(name="v", **MIRROR))
+        assert cluster.state_of("v").transport is Transport.NBD
+        to_nvme = requests.SetVolumeTransport(volume="v", transport=Transport.NVME)
+        await refuse(to_nvme)
+        await cluster.attach("v", HEAD)
+        job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.RAID1))
+        await refuse(to_nvme)
+        await cluster.job(job)
+        await cluster.ask(to_nvme)
+
+    simulate(body, plain)
+
+
+def test_existing_mirror_over_nvme_works_and_is_reported(monkeypatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        with monkeypatch.context() as as_released:
+            as_released.setattr(transports, "check_safe_transport", lambda _: None)
+            await cluster.do(requests.CreateVolume(name="v", transport=Transport.NVME, **MIRROR))
+        await cluster.attach("v", HEAD)
+        await cluster.do(requests.SetCopies(volume="v", copies=3))
+        await asyncio.sleep(10)
+        assert await cluster.checker.write(HEAD, "v", 0)
+        (problem,) = (await cluster.status()).problems
+        assert "volume set v --transport nbd" in problem
+        await cluster.ask(requests.SetVolumeTransport(volume="v", transport=Transport.NBD))
+        await cluster.until("it uses NBD", 60, lambda: by(cluster, Transport.NBD))
+        await cluster.until("it is whole", 60, cluster.redundant)
+        assert not (await cluster.status()).problems
 
     simulate(body, plain)

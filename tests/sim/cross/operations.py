@@ -5,6 +5,8 @@ import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+from msgspec.structs import replace
+
 from tests.sim import backups, moves, stores
 from tests.sim.cross.scenario import IQN, SETTLE_S, Scenario, Setup
 from tests.sim.encryption import contents_of
@@ -13,7 +15,7 @@ from tests.sim.shares import add_user, new_share, served
 from tests.sim.snapshots import Contents
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
 from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import NodeId
@@ -503,6 +505,9 @@ class Narrow(ChangeLayout):
 class ChangeTransport(Operation):
     async def start(self) -> None:
         transport = self.scenario.rng.choice((Transport.ISCSI, Transport.NVME))
+        volume = self.cluster.state_of(self.scenario.name)
+        if has_unsafe_transport(replace(volume, transport=transport)):
+            transport = Transport.ISCSI
         await self.cluster.ask(
             requests.SetVolumeTransport(volume=self.scenario.name, transport=transport)
         )

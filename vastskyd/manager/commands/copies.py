@@ -2,6 +2,7 @@
 
 import msgspec
 
+from vastskyd.manager.commands.transports import check_safe_transport
 from vastskyd.manager.rules.attachment.unreadable_sources import resume_rebuilds
 from vastskyd.manager.rules.legs.copy_changes import (
     add_missing_legs,
@@ -179,6 +180,7 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
                 hint="wait until it has grown: `vastskyctl job list --running` shows its job",
             )
         check_layout(context, layout)
+        check_safe_transport(msgspec.structs.replace(volume, layout=layout, segments=()))
         check_cluster(context, Capability.LAYOUT_CHANGES)
         if has_parity and not uses_parity(volume):
             _check_hosts(context, volume)

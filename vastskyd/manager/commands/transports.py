@@ -6,6 +6,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetClusterTransport
+from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.records import Encryption, Severity, Transport, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
@@ -49,9 +50,18 @@ def check_transport(context: PlanningContext, transport: Transport) -> None:
 
 def check_volume_transport(context: PlanningContext, volume: Volume) -> None:
     check_transport(context, volume.transport)
+    check_safe_transport(volume)
     _check_sectors(context, volume)
     heads = () if volume.attachment is None else (volume.attachment.head,)
     check_initiators(context, volume, *heads, *volume.standby)
+
+
+def check_safe_transport(volume: Volume) -> None:
+    if has_unsafe_transport(volume):
+        raise ConflictError(
+            f"volume {volume.name} would not be safe: {UNSAFE_TRANSPORT}",
+            hint="use `--transport nbd`, or `--layout raid1` and wait for its conversion",
+        )
 
 
 def _check_sectors(context: PlanningContext, volume: Volume) -> None:

@@ -28,6 +28,7 @@ from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.keys import load_hint
+from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.records import FailureDomain, Node, Severity, Volume
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
 from vastskyd.model.times import format_duration
@@ -256,6 +257,10 @@ def volume_problems(
             yield problem("copies-together", Severity.WARNING, each)
     for each in sector_sizes.problems(context, volume):
         yield problem("sectors-differ", Severity.WARNING, each)
+    if has_unsafe_transport(volume):
+        change = f"`vastskyctl volume set {volume.name} --transport nbd`"
+        message = f"volume {volume.name}: {UNSAFE_TRANSPORT}; run {change}"
+        yield problem("transport-unsafe", Severity.WARNING, message)
     for each in space_warnings(context, volume):
         yield problem("volume-lacks-room", Severity.WARNING, each)
     if volume.attachment is not None and (failure := mount_problem(context, volume)):

@@ -13,7 +13,7 @@ from vastskyd.manager.state.pools import is_settled
 from vastskyd.manager.state.space.disk_classes import is_outside_class
 from vastskyd.manager.state.uses import is_working
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -70,6 +70,7 @@ class RestJudge:
             or (volume.shared and not self._has_settled_uses(volume))
             or (volume.unformatted and volume.attachment is not None)
             or _changes_cache(volume)
+            or has_unsafe_transport(volume)
             or volume.outside_class != is_outside_class(self._context, volume)
             or has_clones(volume)
             or is_scrub_due(self._context, volume)

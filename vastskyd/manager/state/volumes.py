@@ -8,7 +8,8 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.manager.state.space.new_segments import Placed, new_segments
 from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
-from vastskyd.model.cluster.records import Volume, VolumeState
+from vastskyd.model.cluster.layouts import has_unsafe_transport
+from vastskyd.model.cluster.records import Transport, Volume, VolumeState
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError
 
 WAIT_HINT = "wait for its job, which `vastskyctl job list --running` shows"
@@ -23,7 +24,10 @@ def new_volume(context: PlanningContext, settings: dict[str, Any], **fields: Any
         "transport": cluster.transport,
         "cache": cluster.cache,
     }
-    return Volume(segments=(), created_s=context.wall_s, **(defaults | settings | fields))
+    volume = Volume(segments=(), created_s=context.wall_s, **(defaults | settings | fields))
+    if has_unsafe_transport(volume) and "transport" not in settings:
+        return msgspec.structs.replace(volume, transport=Transport.NBD)
+    return volume
 
 
 def add_volume(

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.model.cluster.records import Layout, Segment, Volume
+from vastskyd.model.cluster.records import Layout, Segment, Transport, Volume
 from vastskyd.model.segment_layout import extent_length
 
 
@@ -74,6 +74,9 @@ SINGLE_COPY: Final = Layout.LINEAR
 """The layout of every volume with one copy."""
 
 
+UNSAFE_TRANSPORT: Final = "with layout mirror over nvme, a failed flush silently leaves one copy"
+
+
 def uses_parity(volume: Volume) -> bool:
     """Returns whether some of the volume's segments have parity, or are to get it."""
     return bool(volume.journals or LAYOUTS[volume.layout].parity_legs)
@@ -83,6 +86,14 @@ def needs_alignment_check(volume: Volume) -> bool:
     """Returns whether its I/O reaches dm-multipath or dm-mirror before md, as a clone's does."""
     layouts = {volume.layout, *(segment.layout for segment in volume.segments)}
     return volume.shared or Layout.LINEAR in layouts or Layout.MIRROR in layouts
+
+
+def has_unsafe_transport(volume: Volume) -> bool:
+    """Returns whether dm-mirror could see a failed flush, which only NVMe passes on from a disk."""
+    return volume.transport is Transport.NVME and any(
+        LAYOUTS[layout].needs_export
+        for layout in (volume.layout, *map(volume.layout_of, volume.segments))
+    )
 
 
 def leg_length(volume: Volume, segment: Segment) -> int:
