@@ -286,6 +286,23 @@ async def test_a_failover_during_a_superblock_write_needs_no_force(world: World)
     assert await stack.is_intact()
 
 
+async def test_read_error_without_redundancy_ends_the_read(world: World) -> None:
+    """Linux 7 repeats the read, unless it has the fix that docs/guide/installation.md names."""
+    stack = await started(world)
+    stale, own, _ = stack.legs
+    await stack.drop(stale)
+    await world.settle_udev()
+    await own.refuse()
+    read = asyncio.ensure_future(world.read(stack.array, 0, MIB))
+    ended, _ = await asyncio.wait([read], timeout=10)
+    await stack.md.fail_all(stack.array)
+    with pytest.raises(OSError):
+        await read
+    if not ended and os.uname().release.startswith("7."):
+        pytest.xfail("this kernel lacks the fix")
+    assert ended
+
+
 @pytest.mark.parametrize("rebuilds", [False, True], ids=["degraded", "rebuilding"])
 async def test_force_restores_a_broken_array(world: World, rebuilds: bool) -> None:
     stack = await started(world)
