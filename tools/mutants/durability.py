@@ -44,7 +44,7 @@ MUTANTS = (
         "swap-through-own-server",
         "a head swaps through its own export server",
         "vastskyd/storage/enrolled_disks.py",
-        (" or block.below_swap", ""),
+        (" and not block.below_swap", ""),
         "tests/sim/test_slow_flushes.py::test_swap_on_a_volume_maps_own_legs_directly",
     ),
     mutant(
@@ -74,7 +74,8 @@ MUTANTS = (
         "a cache that the administrator has disabled is enabled",
         "vastskyd/udev/write_cache.py",
         (
-            "    if is_on is False or (is_on is None and _is_through(disk)):\n        return True\n",
+            "    if is_on is False or (is_on is None and _is_through(disk)):\n"
+            "        return True\n",
             "    is_on = True\n",
         ),
         "tests/udev/test_write_cache.py",
