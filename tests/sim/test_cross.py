@@ -1,9 +1,12 @@
 """Every operation in every state, in every setup (tests/sim/cross). `python -m tests.sim.cross`
 runs single cells and shows their outcomes."""
 
+from collections.abc import Iterable
+
 import pytest
 
 from tests.sim.cross.cell import Cell, Result, cells, run
+from tests.sim.cross.cover import ALL_PAIRS, RELEASE_PAIRS, Pairs, cover, pairs_of
 from tests.sim.cross.operations import OPERATIONS
 from tests.sim.cross.scenario import SETUPS
 from tests.sim.cross.states import STATES
@@ -107,3 +110,14 @@ def test_the_sample_has_every_setup_state_and_operation() -> None:
     assert set(SAMPLE) <= set(map(str, cells()))
     found = [set(names) for names in zip(*(name.split("/") for name in SAMPLE), strict=True)]
     assert found == [set(SETUPS), set(STATES), set(OPERATIONS)]
+
+
+@pytest.mark.parametrize("dimensions", [ALL_PAIRS, RELEASE_PAIRS], ids=["all", "release"])
+def test_a_selection_has_every_pair_and_depends_on_its_seed(dimensions: Pairs) -> None:
+    def pairs(selection: Iterable[Cell]) -> set[tuple[str, ...]]:
+        return {pair for cell in selection for pair in pairs_of(cell, dimensions)}
+
+    chosen = cover(1, dimensions)
+    assert pairs(chosen) == pairs(cells())
+    assert len(chosen) < 1.1 * len({cell[1:] for cell in cells()})
+    assert cover(1, dimensions) == chosen != cover(2, dimensions)

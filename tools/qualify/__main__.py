@@ -53,7 +53,12 @@ def collect_guest_tests() -> plan.Inventory:
 
 def rotating_host_jobs(seed: int) -> list[Job]:
     long = ["-m", "long and not lab", "-v", "--tb=short", "--durations=10", f"--share={seed}"]
-    jobs = [Job("long", [*plan.PYTEST, *long], plan.HOST_CORES)]
+    long.append("--deselect=tests/sim/test_cross.py::test_cell")  # the job `cross` selects those
+    cross = [sys.executable, "-m", "tests.sim.cross", "--pairs=release", f"--seed={seed}"]
+    jobs = [
+        Job("cross", cross, plan.HOST_CORES),
+        Job("long", [*plan.PYTEST, *long], plan.HOST_CORES),
+    ]
     if only := [f"--only={mutant.name}" for mutant in MUTANTS if in_share(mutant.name, seed)]:
         command = [sys.executable, "-m", "tools.mutants", "--lab", *only]
         jobs.append(Job("mutants", command, plan.HOST_CORES))
