@@ -951,6 +951,15 @@
         <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
       </arg>
     </method>
+    <method name="Configure">
+      <annotation name="org.gtk.GDBus.DocString" value="Changes several settings at once, or none if one is refused. The job is that of SetCopies, SetLayout or SetClass; without such a change it is done at once. Errors: Busy, Conflict, NoSpace, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="for_guest (b): Whether the detached volume is the disk of a virtual machine.&#10;shared (b): Whether several hosts may attach the detached volume.&#10;add_labels (as): The labels to set: KEY or KEY=VALUE.&#10;remove_labels (as): The labels to remove first.&#10;transport (s): The protocol that heads use to reach remote legs.&#10;layout (s): The layout to convert the volume to.&#10;copies (x): The new number of copies.&#10;legs (x): The number of legs. It requires layout, with parity.&#10;auto_legs (b): Use all hosts, and add a leg when a host is added. It requires layout, with parity.&#10;disk_class (s): The class of the volume's disks; empty for any disk. It excludes layout and copies.&#10;cache (s): The cache mode.&#10;local_copy (b): Whether the volume keeps a copy on its head.&#10;snapshot_every_s (d): The interval between scheduled snapshots in seconds; 0 turns the schedule off.&#10;snapshot_keep (x): The number of scheduled snapshots to keep, by default 24. It requires snapshot_every_s.&#10;standby (as): The heads to fail over to, in order of preference.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
     <method name="SetShared">
       <annotation name="org.gtk.GDBus.DocString" value="Makes a detached volume shared, or exclusive again. Errors: Busy, Conflict, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
       <arg name="shared" type="b" direction="in">

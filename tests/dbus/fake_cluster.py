@@ -235,6 +235,7 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.GrowVolume: JobKind.GROW,
     requests.SetCopies: JobKind.CHANGE,
     requests.SetLayout: JobKind.CHANGE,
+    requests.SetVolume: JobKind.CHANGE,
     requests.FailoverVolume: JobKind.ATTACH,
     requests.MoveVolume: JobKind.ATTACH,
     requests.CreateSnapshot: JobKind.SNAPSHOT,

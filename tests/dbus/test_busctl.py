@@ -78,7 +78,7 @@ async def test_introspection_lists_properties_and_methods(
     said = await shell(f"busctl introspect {where}", environment)
     assert [line.split()[0] for line in said.splitlines() if "method" in line] == [
         ".AddShareUser", ".Attach", ".AttachSnapshot", ".Backup", ".Clone", ".Compact",
-        ".Delete",
+        ".Configure", ".Delete",
         ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".Failover",
         ".GetStatistics", ".Grow", ".ListChanges", ".Move", ".Promote",
         ".RemoveShareUser", ".Rename", ".Rollback",

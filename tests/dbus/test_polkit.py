@@ -139,6 +139,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "Grow", "ta{sv}", [1 << 30, {}], "change-volume", DATA),
     (VOLUME, "SetCopies", "xa{sv}", [3, {}], "change-volume", DATA),
     (VOLUME, "SetClass", "sa{sv}", ["hdd", {}], "change-volume", DATA),
+    (VOLUME, "Configure", "a{sv}", [{}], "change-volume", DATA),
     (VOLUME, "SetLocalCopy", "ba{sv}", [True, {}], "change-volume", DATA),
     (VOLUME, "SetLayout", "sa{sv}", ["mirror", {}], "change-volume", DATA),
     (VOLUME, "SetLabels", "asasa{sv}", [["a=b"], [], {}], "change-volume", DATA),

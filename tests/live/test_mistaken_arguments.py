@@ -1,5 +1,6 @@
 """A command with a mistaken argument changes nothing in a simulated cluster."""
 
+import json
 from collections.abc import Iterator
 
 import click
@@ -11,8 +12,8 @@ from tests.requirements import require_program
 from tools.releases.samples.interfaces import all_commands
 from vastskyd.cli.main import main
 from vastskyd.manager.service import Manager
-from vastskyd.model.api.requests import ChangeRequest
-from vastskyd.model.errors import FailedError
+from vastskyd.model.api.requests import ChangeRequest, SetVolume
+from vastskyd.model.errors import FailedError, InvalidError
 from vastskyd.simulator.kernel.parity_md import FakeParityMd
 from vastskyd.simulator.live.session import Session, open_session
 
@@ -51,17 +52,19 @@ MISTAKES = [
     ("node fail host3 typo", 4, "nothing was changed"),
     ("node remove host3 typo", 4, "nothing was changed"),
     ("node resume host3 typo", 3, "nothing was changed"),
+    ("volume clone data new --attach typo", 3, "typo"),
+    ("volume clone data new --dry-run --attach typo", 3, "typo"),
+    ("cluster set --failure-domain disk --transport iscsi", 4, "encrypt"),
+]
+SETTINGS = [
     ("volume set data --label a --standby typo", 3, "typo"),
     ("volume set data --label a --snapshot-every 1s", 2, "too short"),
     ("volume set data --label a --class a/b", 2, "a/b"),
     ("volume set data --label a --copies 4", 7, "host"),
-    ("volume set idle --standby host3 --layout raid5", 4, "host3 does not support raid5"),
+    ("volume set idle --standby host3 --layout raid5", 4, "host3"),
     ("volume set data --label a --shared", 4, "attached"),
     ("volume set idle --transport iscsi --cache write-back", 4, "write-back"),
     ("volume set vm --no-shared --cache write-back", 4, "write-back"),
-    ("volume clone data new --attach typo", 3, "typo"),
-    ("volume clone data new --dry-run --attach typo", 3, "typo"),
-    ("cluster set --failure-domain disk --transport iscsi", 4, "encrypt"),
 ]
 # These only read.
 EXEMPT = {"config show", "disk show", "snapshot list", "backup status"}
@@ -69,6 +72,11 @@ EXEMPT = {"config show", "disk show", "snapshot list", "backup status"}
 
 def ctl(session: Session, line: str) -> Result:
     return runner().invoke(main, line.split(), env=session.environment)
+
+
+def settings_in(listed: str) -> list[object]:
+    names = ("labels", "standby", "transport", "cache", "shared", "layout", "copies")
+    return [each[name] for each in json.loads(listed)["volumes"] for name in names]
 
 
 @pytest.fixture
@@ -97,13 +105,20 @@ def test_nothing_changes(session: Session, monkeypatch: pytest.MonkeyPatch) -> N
     sent, execute = [], Manager._execute_change
 
     async def only_dry_runs(manager: Manager, request: ChangeRequest, deadline_s: float) -> object:
+        if isinstance(request, SetVolume):  # as a manager of 0.5.0
+            raise InvalidError("unknown request 'set_volume'")
         if request.dry_run:
             return await execute(manager, request, deadline_s)
         sent.append(request)
         raise FailedError("this is not a dry run")
 
+    before = ctl(session, "volume list --json").stdout
+    for line, status, _ in SETTINGS:
+        assert ctl(session, line).exit_code == status, line
+    assert settings_in(ctl(session, "volume list --json").stdout) == settings_in(before)
+
     monkeypatch.setattr(Manager, "_execute_change", only_dry_runs)
-    for line, status, text in MISTAKES:
+    for line, status, text in (*MISTAKES, *SETTINGS):
         done = ctl(session, line.format(backup=backup))
         assert (sent, done.exit_code) == ([], status), f"{line}: {done.stderr}"
         assert text in done.stderr, line

@@ -92,8 +92,9 @@ WITHOUT_VOLUMES = """
 CHANGES = {
     name: kind
     for name, (kind, _) in ADMIN_METHODS.items()
-    if issubclass(kind, requests.ChangeRequest)
+    if issubclass(kind, requests.ChangeRequest) and kind is not requests.SetVolume
 }
+"""SetVolume is checked by its parts (tests/sim/test_volume_set.py)."""
 
 
 def example(kind: Any, **values: Any) -> Any:

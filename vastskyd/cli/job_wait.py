@@ -160,7 +160,7 @@ def send_settings(
         for request in independent:
             validate(client, request)
     for request in independent if is_dry_run else changes.values():
-        client.ask(request, requests.Done)
+        client.ask(request, Record)
 
 
 def change_each(

@@ -359,6 +359,13 @@ VOLUME = Interface(
             raises=(BusyError, ConflictError, NotFoundError, UnreachableError),
         ),
         Method(
+            "Configure", requests.SetVolume,
+            "Changes several settings at once, or none if one is refused. The job is that of"
+            " SetCopies, SetLayout or SetClass; without such a change it is done at once.",
+            Action.CHANGE_VOLUME, target=("volume",),
+            raises=(BusyError, ConflictError, NoSpaceError, NotFoundError),
+        ),
+        Method(
             "SetShared", requests.SetShared,
             "Makes a detached volume shared, or exclusive again.",
             Action.CHANGE_VOLUME, target=("volume",),

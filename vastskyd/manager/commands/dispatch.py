@@ -1,10 +1,12 @@
 """Executes change requests, records who made them, and implements idempotency keys."""
 
 import hashlib
+from functools import partial
 
 import msgspec
 
 from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.commands.settings import set_volume
 from vastskyd.manager.commands.table import commands
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import (
@@ -18,6 +20,7 @@ from vastskyd.model.api.requests import (
     PasswordRequest,
     ServeVolume,
     SetStore,
+    SetVolume,
     Token,
 )
 from vastskyd.model.api.views import ServedAt
@@ -70,6 +73,8 @@ def without_effect(answer: Record) -> Record:
 
 
 def _run(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Record:
+    if isinstance(request, SetVolume):
+        return JobStarted(job=set_volume(context, request, partial(_run, context, issuer)))
     tables = (commands(issuer), *(each.commands for each in context.extensions))
     command = next((table[type(request)] for table in tables if type(request) in table), None)
     if command is None:

@@ -20,6 +20,7 @@ from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_by
 from vastskyd.manager.state.support import check_heads, check_support
 from vastskyd.manager.state.volumes import check_detached, check_name_free
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.records import Role, Severity, Volume
 from vastskyd.model.cluster.serving import mount_point
@@ -124,6 +125,30 @@ def set_volume_transport(context: PlanningContext, request: requests.SetVolumeTr
         _change(context, volume, transport=request.transport)
         message = f"volume {volume.name}: its legs use {request.transport} from now on"
         context.event(Severity.INFO, "transport-set", volume.id, message)
+
+
+def set_volume(
+    context: PlanningContext,
+    request: requests.SetVolume,
+    run: Callable[[requests.ChangeRequest], Record],
+) -> Job:
+    """Executes the parts of the request with `run`. A refusal discards the whole transaction."""
+    before, parts = context.records.volume(request.volume), request.parts()
+    if "class" in parts and "copies" in parts:
+        raise InvalidError("a change of class cannot be combined with one of copies or layout")
+    if (request.legs or request.auto_legs) and not request.layout:
+        raise InvalidError("legs and auto_legs require layout")
+    if request.snapshot_keep and request.snapshot_every_s is None:
+        raise InvalidError("snapshot_keep requires snapshot_every_s")
+    if request.standby not in (None, before.standby):  # the former heads must not limit the others
+        context.records.put(msgspec.structs.replace(before, standby=()))
+    answers = [run(msgspec.structs.replace(p, dry_run=request.dry_run)) for p in parts.values()]
+    after = context.records.volumes[before.id]
+    if any(getattr(after, n) != getattr(before, n) for n in ("layout", "copies", "transport")):
+        # Setters do not check a value that the volume had already.
+        check_volume(context, after, [n for n in ("cache", "local_copy") if getattr(request, n)])
+    job = next((each.job for each in answers if isinstance(each, requests.JobStarted)), None)
+    return job or context.instant_job(JobKind.CHANGE, after.id, after.name, "settings stored")
 
 
 def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:

@@ -1,8 +1,10 @@
 """Defines `vastskyctl volume set`."""
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec.structs import replace
 
 from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, name_argument
 from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_count, legs_option
@@ -21,13 +23,14 @@ from vastskyd.cli.validation import validate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transport
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import ConflictError, FailedError, InvalidError
 from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
-_KEEP = 24
+# How a running vastskyd, a manager of 0.2.0 or 0.3.0, and a later one refuse SetVolume.
+_UNKNOWN = ("the running vastskyd does not understand", "there is no request", "unknown request")
 
 
 @click.command("set")
@@ -45,8 +48,8 @@ _KEEP = 24
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
 @option("--transport", field=requests.SetVolumeTransport.transport, type=choice(Transport))
 @option("--cache", field=requests.SetVolumeCache.cache, type=choice(CacheMode))
-@option("--label", "labels", field=requests.SetLabels.add, multiple=True, metavar="LABEL")
-@option("--remove-label", "removed", field=requests.SetLabels.remove, multiple=True,
+@option("--label", "add_labels", field=requests.SetLabels.add, multiple=True, metavar="LABEL")
+@option("--remove-label", "remove_labels", field=requests.SetLabels.remove, multiple=True,
         metavar="LABEL")  # fmt: skip
 @option("--for-guest/--no-for-guest", field=requests.SetForGuest.for_guest, default=None)
 @option("--shared/--no-shared", field=requests.SetShared.shared, default=None)
@@ -54,7 +57,7 @@ _KEEP = 24
         callback=optional_duration_s, metavar="TIME")  # fmt: skip
 @option("--keep", field=requests.SetSnapshotSchedule.keep, metavar="N",
         type=click.IntRange(1, SNAPSHOTS_MAX // 2),
-        default_text=f"unchanged, initially {_KEEP}")  # fmt: skip
+        default_text=f"unchanged, initially {requests.SNAPSHOTS_KEPT}")  # fmt: skip
 @job_options
 def set_(
     name: str,
@@ -65,6 +68,8 @@ def set_(
     legs: Legs,
     disk_class: str | None,
     no_class: bool,
+    transport: str | None,
+    cache: str | None,
     every_s: float | None,
     keep: int | None,
     options: RequestOptions,
@@ -76,7 +81,8 @@ def set_(
 
     All settings except --for-guest and --shared can be changed online. New copies are synchronized
     in the background. When the number of copies is reduced, copies on failing or retiring disks are
-    removed first, then copies that share a host or drive.
+    removed first, then copies that share a host or drive. If one option is refused, nothing
+    changes.
 
     \b
     Examples:
@@ -109,125 +115,90 @@ def set_(
     The schedule never deletes snapshots that were created manually. Turning it off keeps the
     existing snapshots.
     """
-    changes = _settings(name, standby, no_standby, **settings)
     reshaped = copies or layout or legs != NO_LEGS
-    if disk_class or no_class:
-        if reshaped or (disk_class and no_class):
-            raise click.UsageError(
-                "specify only one of --class, --no-class and a change of copies, layout or legs"
-            )
-        changes["class"] = requests.SetVolumeClass(volume=name, disk_class=disk_class or "")
+    if (disk_class or no_class) and (reshaped or (disk_class and no_class)):
+        raise click.UsageError(
+            "specify only one of --class, --no-class and a change of copies, layout or legs"
+        )
+    request = requests.SetVolume(
+        volume=name, copies=copies or 0, disk_class="" if no_class else disk_class,
+        transport=Transport(transport) if transport else None,
+        cache=CacheMode(cache) if cache else None,
+        standby=tuple(map(NodeId, standby)) if standby or no_standby else None, **legs, **settings,
+    )  # fmt: skip
     scheduled = every_s is not None or keep is not None
-    if (standby and no_standby) or not (changes or reshaped or scheduled):
+    if (standby and no_standby) or not (request.parts() or reshaped or scheduled):
         raise click.UsageError(
             "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
             " --label, --remove-label, --for-guest, --no-for-guest, --class CLASS, --local-copy,"
             " --shared, --snapshot-every TIME, and either --standby HEAD or --no-standby"
         )
-    transport, shared = settings["transport"], settings["shared"]
     with connect() as client:
-        for head in standby if layout or transport or shared else ():
-            check_head(client, head, settings=(layout, transport, shared and "shared"))
-        if reshaped:
-            changes["copies"] = _reshape(client, name, copies, layout, legs)
+        if layout or legs != NO_LEGS:
+            chosen = Layout(layout) if layout else ask_volume(client, name).layout
+            check_count(chosen, copies, legs)
+            request = replace(request, layout=chosen)
         if scheduled:
-            changes["snapshots"] = _schedule(client, name, every_s, keep)
-        _send(client, name, options.apply_each(changes), no_wait=no_wait, as_json=as_json)
+            request = _with_schedule(client, request, every_s, keep)
+        _send(client, request, options, no_wait=no_wait, as_json=as_json)
 
 
-def _settings(
-    name: str,
-    standby: tuple[str, ...],
-    no_standby: bool,
-    local_copy: bool | None,
-    transport: str | None,
-    cache: str | None,
-    labels: tuple[str, ...],
-    removed: tuple[str, ...],
-    for_guest: bool | None,
-    shared: bool | None,
-) -> dict[str, requests.ChangeRequest]:
-    """Returns the requests that start no job and need no current values."""
-    changes: dict[str, requests.ChangeRequest] = {}
-    if for_guest is not None:
-        changes["for-guest"] = requests.SetForGuest(volume=name, for_guest=for_guest)
-    if labels or removed:
-        changes["labels"] = requests.SetLabels(volume=name, add=labels, remove=removed)
-    if shared is not None:
-        changes["shared"] = requests.SetShared(volume=name, shared=shared)
-    if standby or no_standby:
-        heads = tuple(NodeId(head) for head in standby)
-        changes["standby"] = requests.SetStandby(volume=name, heads=heads)
-    if transport:
-        by = Transport(transport)
-        changes["transport"] = requests.SetVolumeTransport(volume=name, transport=by)
-    if cache:
-        changes["cache"] = requests.SetVolumeCache(volume=name, cache=CacheMode(cache))
-    if local_copy is not None:
-        changes["local-copy"] = requests.SetLocalCopy(volume=name, local_copy=local_copy)
-    return changes
-
-
-def _reshape(
-    client: "Client", name: str, copies: int | None, layout: str | None, legs: Legs
-) -> requests.ChangeRequest:
-    if copies and not layout and legs == NO_LEGS:
-        return requests.SetCopies(volume=name, copies=copies)
-    chosen = Layout(layout) if layout else ask_volume(client, name).layout
-    check_count(chosen, copies, legs)
-    return requests.SetLayout(volume=name, layout=chosen, copies=copies or 0, **legs)
-
-
-def _schedule(
-    client: "Client", name: str, every_s: float | None, keep: int | None
-) -> requests.SetSnapshotSchedule:
-    """Returns the schedule request. Options that were not given keep their current values."""
+def _with_schedule(
+    client: "Client", request: requests.SetVolume, every_s: float | None, keep: int | None
+) -> requests.SetVolume:
+    """Options of the schedule that were not given keep their current values."""
     if every_s is None or keep is None:
-        now = ask_volume(client, name)
+        now = ask_volume(client, request.volume)
         every_s = now.snapshot_every_s if every_s is None else every_s
         if keep is not None and not every_s:
             raise click.UsageError("--keep needs --snapshot-every TIME, such as 1h")
-        keep = keep or now.snapshot_keep or _KEEP
-    return requests.SetSnapshotSchedule(volume=name, every_s=every_s, keep=keep)
+        keep = keep or now.snapshot_keep
+    return replace(request, snapshot_every_s=every_s, snapshot_keep=keep)
 
 
 def _send(
     client: "Client",
-    name: str,
-    changes: dict[str, requests.ChangeRequest],
+    request: requests.SetVolume,
+    options: RequestOptions,
     *,
     no_wait: bool,
     as_json: bool,
 ) -> None:
-    """Sends the requests. The one that starts a job goes last, and the job is awaited."""
-    job = changes.pop("copies", None) or changes.pop("class", None)
-    dependent = ("cache",) if _enables_write_back(client, name, changes) else ()
+    """Sends one request. Only an older release gets one for each setting, with the job last."""
+    name, parts = request.volume, options.apply_each(request.parts())
+    whole = options.apply(request) if len(parts) > 1 else next(iter(parts.values()))
+    job = parts.pop("copies", None) or parts.pop("class", None)
+    change = partial(
+        change_settings, client, text=f"set {name}: done", as_json=as_json,
+        view=lambda: ask_volume(client, name),
+    )  # fmt: skip
+    try:
+        if job is None:
+            return change({"": whole})
+        return start_job(client, whole, as_json=as_json, no_wait=no_wait)
+    except (InvalidError, FailedError) as error:
+        if not error.message.startswith(_UNKNOWN):
+            raise
+    dependent = _check_combination(client, request)
     if job is None:
-        change_settings(
-            client, changes, f"set {name}: done", as_json=as_json,
-            view=lambda: ask_volume(client, name), dependent=dependent,
-        )  # fmt: skip
-        return
-    if changes and not job.dry_run:
+        return change(parts, dependent=dependent)
+    if not job.dry_run:
         validate(client, job)
-    send_settings(client, changes, dependent)
-    start_job(client, job, as_json=as_json, no_wait=no_wait)
+    send_settings(client, parts, dependent)
+    return start_job(client, job, as_json=as_json, no_wait=no_wait)
 
 
-def _enables_write_back(
-    client: "Client", name: str, changes: dict[str, requests.ChangeRequest]
-) -> bool:
-    """Returns whether write-back follows a change that it depends on, which a dry run would not
-    see. Raises ConflictError if the changed volume cannot use it."""
-    is_wanted = getattr(changes.get("cache"), "cache", None) is CacheMode.WRITE_BACK
-    if not is_wanted or "transport" not in changes:
-        return False
-    now = ask_volume(client, name)
-    transport = getattr(changes.get("transport"), "transport", now.transport)
-    if now.cache is not CacheMode.WRITE_BACK and transport is not Transport.NBD:
-        raise ConflictError(
-            f"volume {now.name} cannot use write-back with these settings",
-            hint="write-back needs --transport nbd",
-        )
+def _check_combination(client: "Client", request: requests.SetVolume) -> tuple[str, ...]:
+    """Checks what the separate dry runs of an older release do not see. Returns the parts whose
+    dry run would fail only because an earlier part is not applied yet."""
+    settings = (request.layout, request.transport, request.shared and "shared")
+    for head in request.standby or ():
+        check_head(client, head, settings=settings)
+    if request.cache is not CacheMode.WRITE_BACK or request.transport is None:
+        return ()
+    now = ask_volume(client, request.volume)
+    if request.transport is not Transport.NBD:
+        message = f"volume {now.name} cannot use write-back with these settings"
+        raise ConflictError(message, hint="write-back needs --transport nbd")
     is_suitable = now.layout is Layout.RAID1 and now.copies > 1 and now.service is None
-    return is_suitable and transport is not now.transport
+    return ("cache",) if is_suitable and request.transport is not now.transport else ()

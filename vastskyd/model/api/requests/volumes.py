@@ -11,6 +11,7 @@ from vastskyd.model.api.requests.base import (
     Paged,
     UserRequest,
 )
+from vastskyd.model.api.requests.placement import SetLocalCopy, SetVolumeClass
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
     CacheMode,
@@ -19,6 +20,8 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Duration
+
+SNAPSHOTS_KEPT = 24
 
 
 class VolumeOrder(StrEnum):
@@ -301,7 +304,7 @@ class SetSnapshotSchedule(ChangeRequest):
     every_s: Duration
     """Create a snapshot at this interval (at least a minute) while the volume is attached; 0 turns
     the schedule off. API: In seconds."""
-    keep: int = 24
+    keep: int = SNAPSHOTS_KEPT
     """The number of scheduled snapshots to keep. Older ones are deleted unless attached. API: 1 to
     100."""
 
@@ -384,6 +387,67 @@ class SetStandby(ChangeRequest):
     volume: str
     heads: tuple[NodeId, ...]
     """Heads to fail over to, in order of preference. Replaces the current list."""
+
+
+class SetVolume(JobRequest):
+    """Changes several settings of a volume, or none if one is refused. Omitted ones stay."""
+
+    volume: str
+    for_guest: bool | None = None
+    """Whether the detached volume is the disk of a virtual machine."""
+    shared: bool | None = None
+    """Whether several hosts may attach the detached volume."""
+    add_labels: tuple[str, ...] = ()
+    """The labels to set: `KEY` or `KEY=VALUE`."""
+    remove_labels: tuple[str, ...] = ()
+    """The labels to remove first."""
+    transport: Transport | None = None
+    """The protocol that heads use to reach remote legs."""
+    layout: Layout | None = None
+    """The layout to convert the volume to."""
+    copies: int = 0
+    """The new number of copies."""
+    legs: int = 0
+    """The number of legs. It requires `layout`, with parity."""
+    auto_legs: bool = False
+    """Use all hosts, and add a leg when a host is added. It requires `layout`, with parity."""
+    disk_class: str | None = None
+    """The class of the volume's disks; empty for any disk. It excludes `layout` and `copies`."""
+    cache: CacheMode | None = None
+    """The cache mode."""
+    local_copy: bool | None = None
+    """Whether the volume keeps a copy on its head."""
+    snapshot_every_s: Duration | None = None
+    """The interval between scheduled snapshots in seconds; 0 turns the schedule off."""
+    snapshot_keep: int = 0
+    """The number of scheduled snapshots to keep, by default 24. It requires `snapshot_every_s`."""
+    standby: tuple[NodeId, ...] | None = None
+    """The heads to fail over to, in order of preference."""
+
+    def parts(self) -> dict[str, ChangeRequest]:
+        """Returns the requests for the single settings, each after those that its check reads."""
+        v, add, remove = self.volume, self.add_labels, self.remove_labels
+        layout, copies = self.layout, self.copies
+        every_s, keep = self.snapshot_every_s, self.snapshot_keep or SNAPSHOTS_KEPT
+        parts = {
+            "for-guest": self.for_guest is not None
+            and SetForGuest(volume=v, for_guest=self.for_guest),
+            "labels": (add or remove) and SetLabels(volume=v, add=add, remove=remove),
+            "shared": self.shared is not None and SetShared(volume=v, shared=self.shared),
+            "transport": self.transport and SetVolumeTransport(volume=v, transport=self.transport),
+            "copies": SetLayout(
+                volume=v, layout=layout, copies=copies, legs=self.legs, auto_legs=self.auto_legs
+            ) if layout else copies and SetCopies(volume=v, copies=copies),
+            "class": self.disk_class is not None
+            and SetVolumeClass(volume=v, disk_class=self.disk_class),
+            "cache": self.cache and SetVolumeCache(volume=v, cache=self.cache),
+            "local-copy": self.local_copy is not None
+            and SetLocalCopy(volume=v, local_copy=self.local_copy),
+            "snapshots": every_s is not None
+            and SetSnapshotSchedule(volume=v, every_s=every_s, keep=keep),
+            "standby": self.standby is not None and SetStandby(volume=v, heads=self.standby),
+        }  # fmt: skip
+        return {name: each for name, each in parts.items() if isinstance(each, ChangeRequest)}
 
 
 class DeleteVolume(JobRequest):
