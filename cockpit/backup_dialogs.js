@@ -269,11 +269,12 @@ export const update = volume => openDialog({
 export const promote = volume => openDialog({
     title: format(_("Promote volume $0"), volume.name),
     button: _("Promote"),
-    intro: () => h("p", null, format(
-        _("The volume keeps its contents of $0, and is never updated again. Make sure that the original is no longer in use."),
-        timestamp(volume.origin.made))),
-    request: () => volumeRequest(volume, "Promote"),
-    command: () => ["volume", "promote", volume.name],
+    values: { no_update: false },
+    intro: () => h("p", null,
+        _("The volume receives the latest backup if its target can be read, and is never updated again. Make sure that the original is no longer in use.")),
+    fields: () => [{ name: "no_update", label: format(_("Keep its contents of $0"), timestamp(volume.origin.made)), kind: "checkbox" }],
+    request: ({ no_update }) => volumeRequest(volume, "Promote", "", [], { no_update }),
+    command: ({ no_update }) => ["volume", "promote", volume.name, ...(no_update ? ["--no-update"] : [])],
     success: () => format(_("Promoted volume $0"), volume.name),
 });
 

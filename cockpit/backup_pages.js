@@ -11,7 +11,7 @@ import {
 import { ApiError } from "./dbus.js";
 import { errorText, withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
-import { format, number, size, timeUntil, timestamp } from "./format.js";
+import { format, number, size, timeAgo, timeUntil, timestamp } from "./format.js";
 import { jobsCard } from "./job_list.js";
 import { BACKUP_JOBS, backupState } from "./labels.js";
 import { MAX_CHECKED } from "./refusals.js";
@@ -65,8 +65,8 @@ const volumesCard = (volumes, options, next) => card(_("Volumes"), { key: "volum
 export const backupsCard = volume => card(_("Backups"), { key: "backups", actions: volumeActions(volume) },
     volume.backups.length > 0 ? statusTable([volume], false) : h("p", { class: "note" }, _("Not backed up")));
 
-const standbyState = ({ late, error }) =>
-    late ? [_("Outdated"), "warning"] : error ? [_("Update failed"), "warning"] : [_("Up to date"), "good"];
+const standbyState = ({ late, error, made }) =>
+    late ? [_("Outdated"), "warning"] : error ? [_("Update failed"), "warning"] : [format(_("Data from $0"), timeAgo(made)), "good"];
 
 const standbyColumns = checked => [
     { title: _("Volume"), sortBy: volume => volume.name, cell: volume => volumeLink(volume.name) },
@@ -178,7 +178,7 @@ const BACKUP_COLUMNS = [
     { title: _("Created"), sortBy: backup => backup.made, cell: backup => time(backup.made) },
     { title: _("Volume size"), numeric: true, sortBy: backup => backup.size_bytes, cell: backup => size(backup.size_bytes) },
     { title: _("New data"), numeric: true, sortBy: backup => backup.added_bytes, cell: backup => size(backup.added_bytes) },
-    { title: _("Verified"), sortBy: backup => backup.verified, cell: backup => backup.verified > 0 && time(backup.verified) },
+    { title: _("Verified"), sortBy: backup => backup.verified, cell: backup => backup.suspect ? _("Suspect") : backup.verified > 0 && time(backup.verified) },
     {
         title: "",
         cell: backup => h("div", { class: "actions" },

@@ -452,6 +452,9 @@ def test_the_release_reads_todays_desired_state(version: str) -> None:
 @cache
 def capture(level: int) -> cluster.Capture:
     with pytest.MonkeyPatch.context() as patch:
+        if level < 4:  # a host without identities
+            compaction = "vastskyd.manager.features.reclaim.compaction"
+            patch.setattr(f"{compaction}.hosts_without", lambda *_: ["n1"])
         if level < 3:
             patch.setattr("vastskyd.simulator.cluster.SEALING_KEY", "")
         if level < 2:
@@ -499,6 +502,8 @@ def test_a_manager_of_the_release_reads_todays_records(
     # Without these, the next backup reads all data, and records them again.
     of_backups = r"\.backup(s\W|_tasks).*\.(legs|full|full_s|names|size_bytes|note)$"
     dropped = [each for each in dropped if not re.search(of_backups, each)]
+    # An older manager does not check whether another cluster has a volume of that name.
+    dropped = [each for each in dropped if not each.endswith(".work.name")]
     assert [
         each for each in dropped if not re.search(r"\.disks\.\w+\.(disk_class|flush)$", each)
     ] == []

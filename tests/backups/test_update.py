@@ -31,20 +31,24 @@ class Standby:
         self.first = volume.back_up()
         assert self.follow(self.first) == 18
 
-    def run(self, operation: Operation, **members) -> RunStatus:
+    def run(self, operation: Operation, mapped=(), **members) -> RunStatus:
         access = self.volume.access
         work = Work(operation=operation, target="nas", access=access, update=True, **members)
         target = Target(access, self.directory / "cache", confined=True)
-        return BackupJob(self.directory, RunInput(work=work), target, Event(), self.directory).run()
+        given = RunInput(work=work, mapped=mapped)
+        return BackupJob(self.directory, given, target, Event(), self.directory).run()
 
-    def update(self) -> RunStatus:
+    def update(self, mapped=None) -> RunStatus:
         selector = f"{self.volume.id}@latest"
         (latest,) = self.run(Operation.FIND, selector=selector, applied=self.applied).backups
         copy = shutil.copy(self.image, self.directory / (24 * "b"))
         os.truncate(copy, max(latest.size_bytes, copy.stat().st_size))
         own = BackedUpVolume(id=copy.name, name="s", size_bytes=latest.size_bytes)
         selector = f"{latest.volume_id}@{latest.label}"
-        status = self.run(Operation.RESTORE, selector=selector, volume=own, applied=self.applied)
+        known = {} if mapped is None else {"device": 1, "mapped": mapped}
+        status = self.run(
+            Operation.RESTORE, selector=selector, volume=own, applied=self.applied, **known
+        )
         if not status.error_code:
             copy.replace(self.image)
             self.applied = status.backups[0].id
@@ -79,7 +83,7 @@ def test_only_changed_pieces_are_transferred(volume, standby, monkeypatch):
     assert smaller.size_bytes < larger.size_bytes
 
 
-def test_an_update_starts_restic_three_times(volume, standby, monkeypatch):
+def test_an_update_starts_restic_four_times(volume, standby, monkeypatch):
     commands, start = [], Repository.start
 
     def counted(repository, command, *arguments, **options):
@@ -92,7 +96,7 @@ def test_an_update_starts_restic_three_times(volume, standby, monkeypatch):
         backup = volume.back_up()
         commands.clear()
         assert standby.follow(backup) == 4
-    assert commands == ["snapshots", "dump", "restore"]
+    assert commands == ["snapshots", "snapshots", "dump", "restore"]
 
 
 def test_a_reused_number_causes_a_full_transfer(volume, standby):
@@ -120,7 +124,7 @@ def test_a_new_piece_size_causes_a_full_transfer(volume, standby, monkeypatch):
     volume.blocks = {0: volume.blocks[1]}
     backup, discarded = volume.back_up(), []
     monkeypatch.setattr(update, "try_discard", lambda _, *span: not discarded.append(span))
-    assert standby.update().done_bytes == 8 * MIB
+    assert standby.update(((0, 18 * MIB),)).done_bytes == 8 * MIB
     assert discarded[-1] == (len(volume.blocks[0]), backup.size_bytes)
 
 
@@ -151,3 +155,17 @@ def test_the_lock_of_a_destroyed_cluster_does_not_stop_an_update(volume, standby
     backup = volume.back_up()
     volume.add_lock({"time": "2100-01-01T00:00:00Z", "exclusive": True, "hostname": "a", "pid": 1})
     assert standby.follow(backup) == 4
+
+
+@pytest.mark.parametrize("mapped", [None, ((0, 3 * MIB), (3 * MIB, 15 * MIB))])
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_discard_without_effect_is_noticed(volume, standby, monkeypatch, mapped, is_full):
+    """A thin pool that is out of metadata space completes discards without unmapping."""
+    monkeypatch.setattr(update, "try_discard", lambda *_: True)
+    for block in (*range(4, 8), *range(32, 48), *range(68, 72)):
+        del volume.blocks[block]
+    backup = volume.back_up()
+    if is_full:
+        standby.applied = ""
+    assert not standby.update(mapped).error_code
+    assert digest(standby.image.read_bytes()) == digest(volume.image(backup.content))

@@ -181,6 +181,7 @@ DRY_RUNS = [
     ["disk", "fail", "d1"], ["node", "fail", "store2"], ["node", "maintain", "store2"],
     ["node", "resume", "store2"], ["node", "set", "store2", "--rack", "b"],
     ["volume", "serve", "data", "--stop"], ["volume", "grow", "data", "900G"],
+    ["volume", "replace", "data", "new"],
     ["volume", "rename", "data", "new"], ["volume", "snapshot", "data"],
     ["volume", "rollback", "data@monday"], ["volume", "delete", "data@monday"],
     ["snapshot", "create", "data"], ["snapshot", "delete", "data@monday"],

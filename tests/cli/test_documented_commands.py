@@ -17,9 +17,9 @@ MODULES = sorted((TOP / "vastskyd").rglob("*.py"))
 def in_page(text: str) -> Iterator[str]:
     """Returns the commands in a page: in code blocks, in backticks, and in bold in man pages."""
     text = re.sub(r"\{\{ \w+ \}\}", FORMATTED, text.replace("\\-", "-"))
-    for block in re.findall(r"^```.*?^```", text, re.M | re.S):
+    for block in re.findall(r"^ *```.*?^ *```", text, re.M | re.S):
         yield from in_block(block)
-    text = re.sub(r"^```.*?^```", "", text, flags=re.M | re.S)
+    text = re.sub(r"^ *```.*?^ *```", "", text, flags=re.M | re.S)
     yield from in_block(
         "\n".join(
             line for line in text.splitlines() if line.startswith("    ") and "**" not in line

@@ -174,7 +174,7 @@ def test_standby_volume_and_bulk_schedule(host: SimulatedHost, show: Show) -> No
     assert_command(page, "backup update copy")
     page.click("Update")
     console.go("volumes/copy")
-    page.shows("Up to date")
+    page.shows("Data from")
     page.click("Promote: copy")
     assert_command(page, "volume promote copy")
     page.click("Promote")

@@ -81,7 +81,7 @@ async def test_introspection_lists_properties_and_methods(
         ".Configure", ".Delete",
         ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".Failover",
         ".GetStatistics", ".Grow", ".ListChanges", ".Move", ".Promote",
-        ".RemoveShareUser", ".Rename", ".Rollback",
+        ".RemoveShareUser", ".Rename", ".Replace", ".Rollback",
         ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetClass",
         ".SetCopies", ".SetForGuest", ".SetLabels",
         ".SetLayout", ".SetLocalCopy", ".SetShare", ".SetSharePassword", ".SetShared",

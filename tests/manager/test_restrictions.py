@@ -75,7 +75,9 @@ ALLOWED_IN = {
     """,
     "backing-up store": "roll_back_volume",
     "backing-up standby updating": "rename_volume",
-    "backing-up": "compact_volume serve_mount serve_volume share_volume stop_serving",
+    "backing-up": """
+        compact_volume replace_volume serve_mount serve_volume share_volume stop_serving
+    """,
     "standby replacement deleted": "delete_volume",
 }
 """For each set of states, the requests that exactly these allow."""

@@ -8,7 +8,7 @@ import pytest
 from vastskyd.backups.job import _described, _info
 from vastskyd.model.cluster.backups import BackedUpVolume, Origin
 from vastskyd.model.cluster.pools import SnapshotSchedule
-from vastskyd.model.cluster.records import VOLUME_FIELDS, Layout, Volume, VolumeState
+from vastskyd.model.cluster.records import VOLUME_FIELDS, Kept, Layout, Volume, VolumeState
 from vastskyd.model.cluster.uses import Use, UseState
 from vastskyd.model.cluster.volume_settings import (
     BACKED_UP,
@@ -42,6 +42,15 @@ def other_value(name: str) -> Any:
 
 def test_every_field_has_a_row() -> None:
     assert tuple(VOLUME_FIELDS) == Volume.__struct_fields__, "see VOLUME_FIELDS in CONTRIBUTING.md"
+
+
+def test_no_setting_is_lost_with_the_id() -> None:
+    """tests/sim/test_identities.py checks the effect of each class."""
+    for name, field in VOLUME_FIELDS.items():
+        assert isinstance(field.kept, Kept), name
+        assert field.kept is not Kept.NEVER or not (field.inherited or field.backed_up), name
+    states = {name for name in STORED if VOLUME_FIELDS[name].kept is Kept.NEVER}
+    assert states == {"origin", "store", "cached", "uses", "replaces", "deleting"}
 
 
 @pytest.mark.parametrize("name", STORED)

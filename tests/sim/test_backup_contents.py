@@ -54,6 +54,11 @@ def test_backup_after_a_repair_has_the_repaired_data(is_running: bool) -> None:
         assert target.backups[-1].grains != contents(cluster)
         await cluster.do(BACK_UP)
         assert target.backups[-1].grains == contents(cluster)
+        warning = f"; {target.backups[0].found.name} on nas may have wrong data"
+        restore = requests.RestoreBackup(backup=target.backups[0].found.name, name="r")
+        for request in (COMPARE, restore):
+            assert warning in (await cluster.do(request)).message
+        assert [each.suspect for each in await listed(cluster)] == [True, False]
         await scrub(cluster)
         assert (await status_of(cluster)).incremental
 
@@ -109,10 +114,26 @@ def test_comparison(is_detached: bool) -> None:
         await start_copying(cluster)
         message = (await cluster.do(COMPARE, 300)).message
         assert target.backups[1].found.name in message
+        assert f"{target.backups[0].found.name} on nas may have wrong data" in message
         assert await problems(cluster) == []
         assert [bool(each.verified_s) for each in await listed(cluster)] == [False, True]
 
     simulate(body)
+
+
+@pytest.mark.long
+def test_comparison_clears_only_the_suspicion_of_the_compared_backup() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await prepare(cluster, "h1", copies=3)
+        for _ in range(2):
+            await cluster.do(BACK_UP)
+        flip(cluster, 0, 0, 0)
+        await scrub(cluster)
+        assert [each.suspect for each in await listed(cluster)] == [True, True]
+        await cluster.do(COMPARE)
+        assert [each.suspect for each in await listed(cluster)] == [True, False]
+
+    simulate(body, lambda: SimCluster(1, disk_bytes=512 * MIB))
 
 
 def test_comparison_on_two_targets_continues_after_a_reboot() -> None:

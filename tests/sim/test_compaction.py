@@ -28,6 +28,11 @@ STEPS = {"thick": 72, "thin": 104}
 IQN = "iqn.2026-01.org.example:client"
 
 
+def kept_settings(cluster: SimCluster) -> dict[str, object]:
+    """The identity is stored only when it differs from the id."""
+    return {name: replace(each, identity="") for name, each in settings(cluster).items()}
+
+
 async def prepare(cluster: SimCluster, *, thin: bool, grains: int = 4) -> None:
     """Leaves a detached volume with settings, and the space of a deleted snapshot."""
     await (attach_thin(cluster, 2) if thin else attach_idle(cluster, size_bytes=20 * MIB))
@@ -91,7 +96,7 @@ def test_space_returns_and_settings_remain(thin: bool, monkeypatch: pytest.Monke
         await use(cluster)
         await copied(cluster, job)
         await cluster.until("the source is deleted", 10, lambda: len(cluster.state().volumes) == 1)
-        assert settings(cluster) == before
+        assert kept_settings(cluster) == before
         assert (await cluster.volume("v")).raw_bytes < 0.7 * old.raw_bytes
         assert not await is_suggested()
         await cluster.checker.read_all(OTHER, "v")
@@ -116,7 +121,7 @@ def test_failed_compaction_leaves_the_volume_unchanged(code: str) -> None:
         if code == "Cancelled":
             await cluster.ask(requests.CancelJob(job=job.id))
         await backups.fails(cluster, job, code)
-        assert settings(cluster) == before
+        assert kept_settings(cluster) == before
         assert cluster.state_of("v").id == old
         await use(cluster)
         await cluster.checker.read_all(OTHER, "v")
@@ -140,7 +145,9 @@ def test_schedules_continue_and_old_backups_remain() -> None:
         await cluster.until("the next backup", 700, lambda: len(target.backups) > known)
         assert (await cluster.volume("v")).snapshots
         assert not await backups.problems(cluster)
-        await cluster.do(requests.RestoreBackup(backup=old, name="old"))
+        await cluster.do(
+            requests.RestoreBackup(backup=f"{old}@{target.backups[0].found.label}", name="old")
+        )
         await backups.assert_contents(cluster, "old", contents)
         await cluster.do(requests.RestoreBackup(backup="v", name="new"))
         await backups.assert_contents(cluster, "new", backups.contents(cluster))
@@ -178,7 +185,7 @@ class Interruption:
 async def verify(cluster: SimCluster, before: dict[str, object]) -> None:
     await use(cluster)
     await cluster.until("one volume is left", 300, lambda: len(cluster.state().volumes) == 1)
-    assert settings(cluster) == before
+    assert kept_settings(cluster) == before
     await cluster.checker.read_all(OTHER, "v")
     await cluster.detach()
     await cluster.delete()

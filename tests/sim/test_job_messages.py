@@ -108,7 +108,7 @@ async def promote(cluster: SimCluster) -> tuple[Job, str]:
     await cluster.do(BACK_UP)
     await start_copying(cluster, requests.UpdateStandby(volume="w"))
     cluster.world.freeze("h2")
-    return await cluster.start_job(requests.PromoteVolume(volume="w")), "h2"
+    return await cluster.start_job(requests.PromoteVolume(volume="w", no_update=True)), "h2"
 
 
 def on_store(request: Record) -> Start:

@@ -24,13 +24,20 @@ from tests.sim.fixtures.recovery import RECORDED_S, lose, reboot_all, recover
 from tests.sim.fixtures.releases import run_older
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.errors import BusyError, ConflictError, DamagedError, InvalidError
+from vastskyd.model.errors import (
+    BusyError,
+    ConflictError,
+    DamagedError,
+    InvalidError,
+    UnreachableError,
+)
 from vastskyd.model.units import MIB, TIB
 from vastskyd.simulator.backup_targets import FakeTarget
 
 STANDBY = requests.RestoreBackup(backup="v@latest", name="s", every_s=300.0)
 UPDATE = requests.UpdateStandby(volume="s")
 PROMOTE = requests.PromoteVolume(volume="s")
+PROMOTE_AS_IS = requests.PromoteVolume(volume="s", no_update=True)
 
 
 async def behind(cluster: SimCluster) -> tuple[FakeTarget, dict[int, int]]:
@@ -84,6 +91,62 @@ def test_updates_follow_the_schedule_until_the_promotion(encrypted: bool) -> Non
     simulate(body, build)
 
 
+@pytest.mark.parametrize("step", long_except(["searching", "copying", "detaching"], "copying"))
+@pytest.mark.parametrize("request_", [UPDATE, PROMOTE], ids=["update", "promote"])
+def test_a_request_during_an_update_gets_a_later_backup(step: str, request_) -> None:
+    async def body(cluster: SimCluster) -> None:
+        target, _ = await behind(cluster)
+        await write(cluster, 0)
+        await cluster.do(BACK_UP)
+        latest = target.backups.pop()
+        job = await cluster.start_job(UPDATE)
+
+        def has_reached() -> bool:
+            task = cluster.state().backup_tasks[job.id]
+            reached = {
+                "searching": task.run,
+                "copying": task.work.volume,
+                "detaching": task.outcome,
+            }
+            return bool(reached[step])
+
+        while not has_reached():  # noqa: ASYNC110 - a step lasts only milliseconds
+            await asyncio.sleep(0.001)
+        target.backups.append(latest)
+        assert latest.found.name in (await cluster.do(request_)).message
+        await succeeds(cluster, job)
+        if request_ is UPDATE:
+            await cluster.do(PROMOTE_AS_IS)
+        await assert_contents(cluster, "s", latest.grains)
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("fault", long_except(["damaged", "unreachable", "cancelled"], "damaged"))
+def test_promotion_says_if_it_lacks_the_latest_backup(fault: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        target, first = await behind(cluster)
+        old, new = (each.found for each in target.backups)
+        if fault == "unreachable":
+            target.error = UnreachableError("no answer")
+            message = (await cluster.do(PROMOTE)).message
+            assert f"{old.name}; a newer backup may exist" in message
+        else:
+            if fault == "damaged":
+                target.damaged.add(new.volume_id)
+                job = await fails(cluster, PROMOTE, "Damaged")
+            else:
+                update, job = await start_copying(cluster, UPDATE), await cluster.start_job(PROMOTE)
+                await cluster.ask(requests.CancelJob(job=update.id))
+                job = await fails(cluster, job, "Cancelled")
+            assert new.label in job.message
+            assert (await cluster.volume("s")).origin
+            assert old.name in (await cluster.do(PROMOTE_AS_IS)).message
+        await assert_contents(cluster, "s", first)
+
+    simulate(body)
+
+
 FAULTS = ["none", "cancel", "removed", "head", "manager", "database", "everything"]
 
 
@@ -111,7 +174,7 @@ def test_an_interrupted_update_never_shows(fault: str) -> None:
             await recover(cluster)
         with pytest.raises(ConflictError, match="is a standby volume"):
             await cluster.attach("s", "n1")
-        assert target.backups[0].found.name in (await cluster.do(PROMOTE, 300)).message
+        assert target.backups[0].found.name in (await cluster.do(PROMOTE_AS_IS, 300)).message
         assert (await cluster.volume("s")).size_bytes == 16 * MIB
         await asyncio.sleep(RECORDED_S)
         await assert_contents(cluster, "s", first)
@@ -121,18 +184,19 @@ def test_an_interrupted_update_never_shows(fault: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("delay_s", [0.2, 0.4, 0.7, 1.0, 1.3, 1.6, 2.0, 2.5, 3.0, 4.0])
-@pytest.mark.parametrize("loses", [False, True])
-def test_promotion_at_any_step_gives_the_backup_that_it_names(delay_s: float, loses: bool) -> None:
+@pytest.mark.parametrize("how", ["as-is", "updated", "database"])
+def test_promotion_at_any_step_gives_the_backup_that_it_names(delay_s: float, how: str) -> None:
     async def body(cluster: SimCluster) -> None:
         target, _ = await behind(cluster)
         await cluster.start_job(UPDATE)
         await asyncio.sleep(delay_s)
-        if loses:
+        if how == "database":
             await lose(cluster)
             await recover(cluster)
             await asyncio.sleep(RECORDED_S)
-        message = (await cluster.do(PROMOTE, 300)).message
-        (backup,) = (each for each in target.backups if message.endswith(each.found.name))
+        message = (await cluster.do(PROMOTE_AS_IS if how == "as-is" else PROMOTE, 300)).message
+        (backup,) = (each for each in target.backups if each.found.name in message)
+        assert how != "updated" or backup is target.backups[1]
         assert (await cluster.volume("s")).size_bytes == backup.found.size_bytes
         await assert_contents(cluster, "s", backup.grains)
 
@@ -176,6 +240,7 @@ def test_a_rebuild_without_a_disk_pauses_the_updates() -> None:
         await lose(cluster)
         assert "may have been promoted" in str((await recover(cluster, without=("n2",))).notes)
         assert not (await cluster.volume("s")).origin.every_s
+        assert "its updates are paused" in (await cluster.do(PROMOTE)).message
 
     shapes.simulate(body, lambda: shapes.converged(1, 2))
 

@@ -4,6 +4,8 @@ from tools.mutants.mutant import mutant
 
 _CONTENTS = "tests/sim/test_backup_contents.py"
 _COVERAGE = "tests/sim/test_backup_coverage.py"
+_IDENTITIES = "tests/sim/test_identities.py"
+_STANDBYS = "tests/sim/test_standby_volumes.py"
 _TASKS = "vastskyd/manager/features/backups/tasks.py"
 
 MUTANTS = (
@@ -20,6 +22,41 @@ MUTANTS = (
         "vastskyd/backups/target.py",
         ("if before != after}", "if before < after}"),
         "tests/backups/test_update.py::test_a_piece_returns_to_an_older_version",
+    ),
+    mutant(
+        "standby-joins-older-update",
+        "a takeover misses the backup that was created during an update",
+        "vastskyd/manager/features/backups/standbys.py",
+        ("again=has_chosen", "again=False"),
+        f"{_STANDBYS}::test_a_request_during_an_update_gets_a_later_backup[promote-copying]",
+    ),
+    mutant(
+        "standby-ignores-successor",
+        "an update succeeds although another volume has taken its original's place",
+        "vastskyd/manager/features/backups/results.py",
+        ("elif successors:", "elif False:"),
+        f"{_IDENTITIES}::test_update_fails_after_a_volume_has_taken_the_name[created]",
+    ),
+    mutant(
+        "standby-trusts-discard",
+        "an update keeps the data that a read-only pool has not unmapped",
+        "vastskyd/backups/update.py",
+        ("if start >= end:", "if True:"),
+        "tests/backups/test_update.py::test_a_discard_without_effect_is_noticed",
+    ),
+    mutant(
+        "backup-of-other-site-ignored",
+        "a failback restores the first site's outdated volume",
+        "vastskyd/backups/selection.py",
+        ("if last_s(each) > own_s", "if False"),
+        f"{_IDENTITIES}::test_name_of_two_sites_is_ambiguous",
+    ),
+    mutant(
+        "backup-identity-shared",
+        "after a database rebuild, a replaced volume expires its successor's backups",
+        "vastskyd/manager/rebuild/settings.py",
+        ("rivals[1:] and", "False and"),
+        f"{_IDENTITIES}::test_rebuild_leaves_an_identity_to_one_volume",
     ),
     mutant(
         "backup-ignores-repair",

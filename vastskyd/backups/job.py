@@ -4,6 +4,7 @@ It reads its work from the run's directory and its secrets from a credential, an
 and the result in a file there. Only its devices connect it to the cluster.
 """
 
+import math
 import os
 import signal
 import stat
@@ -19,6 +20,7 @@ from typing import Final
 import msgspec
 
 from vastskyd.backups.comparison import Comparison
+from vastskyd.backups.selection import rivals, successors
 from vastskyd.backups.target import Target
 from vastskyd.backups.values import Backup, Retention, Source, VolumeInfo
 from vastskyd.model.backup_access import BackupAccess
@@ -179,7 +181,7 @@ class BackupJob:
         work, volume = self._work, _volume(self._work)
         source = Source(
             device=self._device(f"{volume.id}@{work.device}"),
-            volume=_info(volume),
+            volume=_info(volume, work.identity),
             label=work.label,
             content=f"{volume.id}.{work.device}",
             made_s=work.made_s,
@@ -193,7 +195,7 @@ class BackupJob:
         self._set(backups=(_found(backup),), message="")
         if work.keep is not None:
             keep = Retention(**msgspec.structs.asdict(work.keep), lag_s=work.lag_s)
-            expire = partial(self._target.apply_retention, volume.id, keep)
+            expire = partial(self._target.apply_retention, work.repository, keep)
             self._tidy("removing old backups", expire)
 
     def _tidy(self, activity: str, act: Callable[[], object], *fatal: type[VastskyError]) -> None:
@@ -212,12 +214,23 @@ class BackupJob:
         backup = self._target.find(self._work.selector, self._work.applied)
         volume = None if self._work.update else _described(self._target.describe(backup))
         self._set(backups=(_found(backup),), volume=volume)
+        with suppress(DamagedError, DeniedError, NotFoundError):  # an id needs no catalog
+            if self._work.update:
+                self._set(rivals=successors(self._target.entries(), backup))
+            elif name := self._work.name:
+                entries = self._target.entries()
+                self._set(rivals=rivals(entries, name, backup.volume_id, self._last_made_s))
+
+    def _last_made_s(self, volume_id: str) -> float:
+        backups, unreadable = self._target.readable_backups(volume_id, "", self._work.target)
+        return math.inf if unreadable else max((each.made_s for each in backups), default=0.0)
 
     def _update(self) -> None:
         work, volume = self._work, _volume(self._work)
         self._report(message=f"copying from {work.target}")
         with open_exclusive(self._device(volume.id), volume.name) as fd:
-            backup = self._target.update(work.selector, work.applied, fd, self._progress)
+            mapped = self._given.mapped if work.device else None
+            backup = self._target.update(work.selector, work.applied, fd, self._progress, mapped)
         self._set(backups=(_found(backup),), message="")
 
     def _restore(self) -> None:
@@ -248,12 +261,12 @@ class BackupJob:
     def _selected(self) -> dict[str, str]:
         """Returns the latest names of the volumes that the work selects, by id. A former name
         selects a volume while one of its backups may have that name."""
-        text, known = self._work.selector, self._work.volume
+        text = self._work.selector
         return {
             volume_id: names[-1]
             for volume_id, names in self._target.names().items()
             if text in ("", volume_id, names[-1])
-            or (known is not None and known.id == volume_id)
+            or volume_id == self._work.repository
             or (text in names and self._has_name(volume_id, text))
         }
 
@@ -266,7 +279,7 @@ class BackupJob:
         self._set(repositories=())
         selected, known = self._selected(), self._work.volume
         if known is not None:  # its catalog entry may be lost
-            selected.setdefault(known.id, known.name)
+            selected.setdefault(self._work.repository, known.name)
         found = dict(self._survey(*each) for each in sorted(selected.items()))
         self._set(repositories=tuple(each for each in found if not each.names))
         if found := {each: backups for each, backups in found.items() if each.names}:
@@ -301,9 +314,11 @@ class BackupJob:
             done_bytes += size_bytes
         if errors:
             raise errors[0]
+        own = [b for each in found.values() for b in each if b.volume_id == work.repository]
         if work.compare:
-            self._compare([backup for each in found.values() for backup in each])
-        self._set(message="")
+            self._compare(own)
+        suspects = [_found(each) for each in own if each.made_s < work.suspect_s]
+        self._set(message="", backups=tuple(suspects[-_NAMED_MAX:]))
 
     def _compare(self, backups: list[Backup]) -> None:
         work, volume = self._work, _volume(self._work)
@@ -387,12 +402,12 @@ def _volume(work: Work) -> BackedUpVolume:
     return work.volume
 
 
-def _info(volume: BackedUpVolume) -> VolumeInfo:
+def _info(volume: BackedUpVolume, identity: str = "") -> VolumeInfo:
     thin = "yes" if volume.thin else "no"
     settings = {"copies": str(volume.copies), "layout": volume.layout, "thin": thin}
     settings |= {"for_guest": "yes"} if volume.for_guest else {}
     return VolumeInfo(
-        id=volume.id,
+        id=identity or volume.id,
         name=volume.name,
         size_bytes=volume.size_bytes,
         sector_bytes=volume.sector_bytes,

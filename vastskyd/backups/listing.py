@@ -1,6 +1,7 @@
 """Converts between backups or catalog entries and the tags of restic's snapshots."""
 
 from dataclasses import dataclass, field
+from datetime import datetime
 
 import msgspec
 
@@ -20,6 +21,7 @@ class Snapshot(Record):
 
     id: str
     hostname: str = ""
+    time: datetime | None = None
     tags: tuple[str, ...] = ()
     summary: Summary = Summary()
 
@@ -29,6 +31,8 @@ class CatalogEntry(Record):
     name: Name
     number: Number
     """The highest number marks the volume's latest name."""
+    since_s: float = 0.0
+    """The time of the first backup under this name."""
 
 
 @dataclass
@@ -62,8 +66,8 @@ def backup_tags(
     )
 
 
-def catalog_tags(name: str, number: int) -> tuple[str, ...]:
-    return _tags(name=name, number=number)
+def catalog_tags(name: str, number: int, since_s: float) -> tuple[str, ...]:
+    return _tags(name=name, number=number, since_s=float(since_s))
 
 
 def decode_snapshots(encoded: bytes) -> list[Snapshot]:
@@ -96,6 +100,8 @@ def list_catalog(snapshots: list[Snapshot]) -> list[CatalogEntry]:
     entries = []
     for snapshot in snapshots:
         members = _members(snapshot) | {"volume_id": snapshot.hostname}
+        if snapshot.time is not None:  # releases before 0.6.0 wrote no such tag
+            members.setdefault("since_s", str(snapshot.time.timestamp()))
         try:
             entries.append(msgspec.convert(members, CatalogEntry, strict=False))
         except msgspec.ValidationError:

@@ -42,11 +42,13 @@ from vastskyd.backups.pieces import (
 from vastskyd.backups.process import Limits
 from vastskyd.backups.restic import Repository, read_lines
 from vastskyd.backups.retention import expired
+from vastskyd.backups.selection import select_backup
 from vastskyd.backups.update import Patcher, fetch_pieces
 from vastskyd.backups.values import (
     Backup,
     Name,
     Progress,
+    Ranges,
     Retention,
     Source,
     Time,
@@ -54,7 +56,7 @@ from vastskyd.backups.values import (
 )
 from vastskyd.backups.view import View, open_view
 from vastskyd.model.backup_access import BackupAccess, check_access
-from vastskyd.model.cluster.backups import UnreadableVolume
+from vastskyd.model.cluster.backups import NAMESAKES_MAX, UnreadableVolume, ambiguous
 from vastskyd.model.errors import (
     DECODE_ERRORS,
     TEXT_LENGTH_MAX,
@@ -74,7 +76,6 @@ from vastskyd.model.record import Record
 
 _ZEROS: Final = bytes(CHUNK_BYTES)
 _IDS_PER_COMMAND: Final = 500
-_NAMESAKES_MAX: Final = 32
 _FILES_NAMED_MAX: Final = 3
 _INCOMPLETE_STATUS: Final = 3
 _PATCH_SHARE_MAX: Final = 0.75
@@ -135,16 +136,20 @@ class Target:
 
     def check(self) -> None:
         """Raises an error unless the catalog can be read."""
-        self._entries()
+        self.entries()
+
+    def entries(self) -> list[CatalogEntry]:
+        snapshots, self._unreadable_entries = self._catalog.snapshots()
+        return list_catalog(snapshots)
 
     def volumes(self) -> dict[str, str]:
         """Returns the latest name of each volume in the catalog, by id."""
-        return {each.volume_id: each.name for each in self._entries()}
+        return {each.volume_id: each.name for each in self.entries()}
 
     def names(self) -> dict[str, list[str]]:
         """Returns all names that each volume has had, the latest last."""
         names: dict[str, list[str]] = {}
-        for each in self._entries():
+        for each in self.entries():
             names.setdefault(each.volume_id, []).append(each.name)
         return names
 
@@ -180,31 +185,20 @@ class Target:
         With `applied_id`, it prepares an `update` from that backup."""
         volume, _, label = name.removesuffix("@latest").partition("@")
         by_id = [CatalogEntry(volume_id=volume, name=volume, number=1)]
-        entries = by_id if is_volume_id(volume) else self._entries()
-        latest = {each.volume_id: each.name for each in entries}
+        entries = by_id if is_volume_id(volume) else self.entries()
         ids = sorted({each.volume_id for each in entries if volume in (each.name, each.volume_id)})
-        if len(ids) > _NAMESAKES_MAX:
-            raise _ambiguous(volume, ids)
+        if len(ids) > NAMESAKES_MAX:
+            raise ambiguous(volume, ids)
         listings = [self._listing(each) for each in ids]
         backups = [b for each in listings for b in each.complete if label in ("", b.label)]
         if not (label and backups):  # the wanted one may be unreadable
             self._require_readable([path for each in listings for path in each.unreadable])
             self._require_readable([] if entries is by_id else self._unreadable_entries)
-        named_then = [each for each in backups if each.volume == volume]
-        named_now = [each for each in backups if volume in (each.volume_id, latest[each.volume_id])]
-        matches = (named_then or named_now) if label else (named_now or named_then)
-        found = list({each.volume_id: each for each in matches}.values())
-        if len(found) > 1:
-            raise _ambiguous(volume, [f"{each.volume_id}@{each.label}" for each in found])
-        if not found:
-            raise NotFoundError(
-                f"backup target {self._access.url} has no backup {name[:200]!r}",
-                hint="`vastskyctl backup list` shows the backups",
-            )
-        applied = next((each for each in backups if each.id == applied_id), found[0])
-        if self._cache_dir and applied != found[0]:
-            cache_update(self._cache_dir, applied, found[0])
-        return found[0]
+        found = select_backup(name, entries, backups, self._access.url)
+        applied = next((each for each in backups if each.id == applied_id), found)
+        if self._cache_dir and applied != found:
+            cache_update(self._cache_dir, applied, found)
+        return found
 
     def describe(self, backup: Backup) -> VolumeInfo:
         return self._manifest(backup).volume
@@ -217,7 +211,7 @@ class Target:
         repository = self._repository(volume.id)
         folder.on_folder(self._access, self._limits, folder.check_mounted)
         with open_view(source.device, volume.size_bytes, self._limits) as view:
-            self._register(volume)  # every time: without its entry, no backup can be found
+            self._register(volume, source.made_s)  # every time: no backup is found without it
             try:
                 listing = self._read_listing(volume.id, cached=self._lists_cached)
             except NoRepositoryError:
@@ -334,7 +328,9 @@ class Target:
             # restore can fail, but restic verifies all data that it returns.
             dump(["--no-lock"])
 
-    def update(self, name: str, applied_id: str, fd: int, progress: Progress) -> Backup:
+    def update(
+        self, name: str, applied_id: str, fd: int, progress: Progress, mapped: Ranges | None = None
+    ) -> Backup:
         """Makes a thin device or file that holds the backup `applied_id` equal to VOLUME_ID@LABEL.
         Versions are comparable only if both are listed together, because numbers are reused."""
         volume_id, _, label = name.partition("@")
@@ -344,7 +340,7 @@ class Target:
         if (size_bytes := os.lseek(fd, 0, os.SEEK_END)) < backup.size_bytes:
             raise ConflictError(f"the volume is smaller than backup {backup.name}")
         applied = next((each for each in listed if each.id == applied_id), None)
-        patcher = Patcher(fd, self._limits)
+        patcher = Patcher(fd, self._limits, mapped)
         if not (applied and self._patch(applied, backup, patcher, progress)):
             self.restore(backup, patcher.append, progress)
             patcher.clear(patcher.position, size_bytes)
@@ -364,6 +360,7 @@ class Target:
         is_comparable = (
             old.piece_bytes == new.piece_bytes and applied.size_bytes <= backup.size_bytes
         )
+        is_comparable &= applied.content.partition(".")[0] == backup.content.partition(".")[0]
         if not is_comparable or total_bytes > backup.data_bytes * _PATCH_SHARE_MAX:
             return False
         for index in sorted(changed.keys() - wanted):
@@ -385,10 +382,6 @@ class Target:
         return Repository(
             self._access, volume_id, self._limits, self._cache_dir if cached else None
         )
-
-    def _entries(self) -> list[CatalogEntry]:
-        snapshots, self._unreadable_entries = self._catalog.snapshots()
-        return list_catalog(snapshots)
 
     def _require_readable(self, damaged: Sequence[str]) -> None:
         """Raises DamagedError for damaged snapshot files, which restic up to 0.19 cannot remove."""
@@ -419,12 +412,12 @@ class Target:
             self.check()
             return Listing()
 
-    def _register(self, volume: VolumeInfo) -> None:
+    def _register(self, volume: VolumeInfo, since_s: float) -> None:
         """Records the volume's name in the catalog."""
-        entries = [each for each in self._entries() if each.volume_id == volume.id]
+        entries = [each for each in self.entries() if each.volume_id == volume.id]
         if entries and entries[-1].name == volume.name:
             return
-        tags = catalog_tags(volume.name, entries[-1].number + 1 if entries else 1)
+        tags = catalog_tags(volume.name, entries[-1].number + 1 if entries else 1, since_s)
         command = ("backup", "--quiet", f"--host={volume.id}", f"--tag={','.join(tags)}")
         # restic refuses an empty file.
         content = ("--stdin-filename=name", "--stdin-from-command", "--", "echo", volume.name)
@@ -549,13 +542,6 @@ def _unreadable(target: str, name: str, volume_id: str, error: VastskyError) -> 
         error_code=error.code,
         message=error.message[:TEXT_LENGTH_MAX],
         hint=error.hint[:TEXT_LENGTH_MAX],
-    )
-
-
-def _ambiguous(volume: str, choices: Sequence[str]) -> ConflictError:
-    return ConflictError(
-        f"{len(choices)} volumes in the target were named {volume}",
-        hint=f"use a volume id instead of the name: {', '.join(choices[:_NAMESAKES_MAX])}",
     )
 
 

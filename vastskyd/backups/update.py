@@ -3,6 +3,7 @@
 import os
 import shutil
 import tempfile
+from bisect import bisect_right
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -11,6 +12,7 @@ from vastskyd.backups.archive import CHUNK_BYTES
 from vastskyd.backups.pieces import PIECES_PER_GROUP, Manifest, group_name
 from vastskyd.backups.process import Limits
 from vastskyd.backups.restic import Repository
+from vastskyd.backups.values import Ranges
 from vastskyd.model.errors import DamagedError
 from vastskyd.stream.device_writer import try_discard, write_all
 from vastskyd.stream.format import is_zeros
@@ -45,18 +47,23 @@ def fetch_pieces(
 
 
 class Patcher:
-    """Writes only the blocks that differ, so that the others stay shared with their snapshot."""
+    """Writes only the blocks that differ, so that the others stay shared with their snapshot.
+    `mapped` are the ranges that have data at first, in ascending order, if they are known."""
 
-    def __init__(self, fd: int, limits: Limits) -> None:
+    def __init__(self, fd: int, limits: Limits, mapped: Ranges | None = None) -> None:
         self._fd = fd
         self._limits = limits
+        self._mapped = [(0, os.lseek(fd, 0, os.SEEK_END))] if mapped is None else mapped
         self.position = 0
 
     def put(self, offset: int, content: bytes) -> None:
         self._limits.check_cancelled()
         self.position = end = offset + len(content)
-        is_equal = os.pread(self._fd, len(content), offset) == content
-        if not is_equal and not (is_zeros(content) and self._discard(offset, end) == end):
+        if os.pread(self._fd, len(content), offset) == content:
+            return
+        if is_zeros(content):
+            self.clear(offset, end)
+        else:
             write_all(self._fd, offset, content)
 
     def append(self, offset: int, content: bytes) -> None:
@@ -65,10 +72,17 @@ class Patcher:
         self.put(offset, content)
 
     def clear(self, begin: int, end: int) -> None:
-        for offset in range(self._discard(begin, end), end, CHUNK_BYTES):
-            self.put(offset, bytes(min(CHUNK_BYTES, end - offset)))
-
-    def _discard(self, begin: int, end: int) -> int:
-        """Returns the end of what now reads as zeros. A thin pool unmaps only whole blocks."""
-        end -= end % CHUNK_BYTES
-        return end if not begin % CHUNK_BYTES and try_discard(self._fd, begin, end) else begin
+        """Reads back what had data. A thin pool unmaps only whole blocks, and none while it is
+        read-only, but reports success."""
+        try_discard(self._fd, begin, end)
+        for index in range(bisect_right(self._mapped, begin, key=sum), len(self._mapped)):
+            start, length = self._mapped[index]
+            if start >= end:
+                break
+            stop = min(start + length, end)
+            for offset in range(max(start, begin), stop, CHUNK_BYTES):
+                self._limits.check_cancelled()
+                if not is_zeros(
+                    found := os.pread(self._fd, min(CHUNK_BYTES, stop - offset), offset)
+                ):
+                    write_all(self._fd, offset, bytes(len(found)))

@@ -66,6 +66,12 @@ VOLUME_METHODS = (
         Action.CREATE_VOLUME, target=("volume",), raises=(ConflictError, NotFoundError),
     ),
     Method(
+        "Replace", requests.ReplaceVolume,
+        "Puts another volume in this one's place. This one remains as replaced-ID.",
+        Action.CHANGE_VOLUME, target=("volume",),
+        raises=(BusyError, ConflictError, ExistsError, NotFoundError),
+    ),
+    Method(
         "Backup", requests.CreateBackup,
         "Backs up the volume, which may be in use or detached.",
         Action.BACK_UP, target=("volume",),

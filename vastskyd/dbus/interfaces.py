@@ -585,6 +585,7 @@ VOLUME = Interface(
         Property("CloneObstacle", "clone_obstacle"),
         Property("ReclaimableBytes", "reclaimable_bytes"),
         Property("Deleting", "deleting"),
+        Property("Identity", "identity"),
     ),
 )  # fmt: skip
 

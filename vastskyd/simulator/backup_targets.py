@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from vastskyd.backups.listing import CatalogEntry
+from vastskyd.backups.selection import rivals, select_backup, successors
 from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, UnreadableVolume, Work
 from vastskyd.model.device_names import SnapshotDeviceName, VolumeDeviceName
 from vastskyd.model.errors import (
@@ -35,7 +37,9 @@ _PERIODS_S = {
 class StoredBackup:
     found: FoundBackup
     volume: BackedUpVolume
-    device: int
+    content: tuple[str, int]
+    """The volume and the thin device that it was read from."""
+    number: int
     grains: dict[int, int]
     read_grains: int
 
@@ -48,6 +52,7 @@ class FakeTarget:
 
     password: str
     backups: list[StoredBackup] = field(default_factory=list)
+    catalog: list[CatalogEntry] = field(default_factory=list)
     error: VastskyError | None = None
     hosts: tuple[str, ...] = ()
     damaged: set[str] = field(default_factory=set)
@@ -55,6 +60,19 @@ class FakeTarget:
     prune_error: str = ""
     grain_s: float = 0.01
     log: list[Work] = field(default_factory=list)
+
+    def repository(self, volume_id: str) -> list[StoredBackup]:
+        return [each for each in self.backups if each.volume.id == volume_id]
+
+    def last_made_s(self, volume_id: str) -> float:
+        return max((each.found.made_s for each in self.repository(volume_id)), default=0.0)
+
+    def register(self, volume_id: str, name: str, since_s: float) -> None:
+        names = [each.name for each in self.catalog if each.volume_id == volume_id]
+        if names[-1:] != [name]:
+            self.catalog.append(
+                CatalogEntry(volume_id=volume_id, name=name, number=len(names) + 1, since_s=since_s)
+            )
 
 
 class FakeRun:
@@ -116,7 +134,7 @@ class FakeRun:
             case Operation.RESTORE:
                 await self._restore(target, self._find(target))
             case Operation.FIND:
-                self._set(volume=self._find(target).volume)
+                self._search(target)
             case Operation.DELETE:
                 target.backups.remove(deleted := self._find(target))
                 self._describe(target, {deleted.volume.id})
@@ -128,28 +146,32 @@ class FakeRun:
         target.log.append(self.work)
 
     def _selected(self, target: FakeTarget) -> list[StoredBackup]:
-        text, _, label = self.work.selector.partition("@")
-        known = self.work.volume.id if self.work.volume else ""
-        return [
-            each
-            for each in target.backups
-            if (text in ("", each.volume.id, each.volume.name) or each.volume.id == known)
-            and label in ("", each.found.label)
-        ]
+        text, latest = self.work.selector, {each.volume_id: each.name for each in target.catalog}
+        ids = {each for each, name in latest.items() if text in ("", each, name)}
+        ids |= {
+            self.work.repository,
+            *(b.volume.id for b in target.backups if b.volume.name == text),
+        }
+        return [each for each in target.backups if each.volume.id in ids]
 
     def _find(self, target: FakeTarget) -> StoredBackup:
-        for backup in self._selected(target)[-1:]:
-            self._set(backups=(backup.found,))
-            return backup
-        raise NotFoundError(
-            f"{self.work.access.url} has no backup {self.work.selector!r}",
-            hint="`vastskyctl backup list` shows the backups",
-        )
+        work, stored = self.work, {each.found: each for each in target.backups}
+        found = select_backup(work.selector, target.catalog, list(stored), work.access.url)
+        self._set(backups=(found,))
+        return stored[found]
+
+    def _search(self, target: FakeTarget) -> None:
+        backup, name = self._find(target), self.work.name
+        if self.work.update:
+            self._set(rivals=successors(target.catalog, backup.found))
+        else:
+            others = rivals(target.catalog, name, backup.volume.id, target.last_made_s)
+            self._set(volume=backup.volume, rivals=others)
 
     def _list(self, target: FakeTarget) -> None:
         selected = self._selected(target)
         readable = [each for each in selected if each.volume.id not in target.unreadable]
-        keys = {f"{b.volume.name} {b.volume.id} {b.device:010}": b.found for b in readable}
+        keys = {f"{b.volume.name} {b.volume.id} {b.number:010}": b.found for b in readable}
         later = sorted(key for key in keys if key > self.work.after)
         page = later[: self.work.limit]
         self._set(backups=tuple(keys[key] for key in page), next=page[-1] if page != later else "")
@@ -166,9 +188,7 @@ class FakeRun:
     def _describe(self, target: FakeTarget, volumes: set[str], *, checked: bool = False) -> None:
         found = []
         for volume in sorted(volumes):
-            status = RepositoryStatus.of(
-                volume, [b.found for b in target.backups if b.volume.id == volume]
-            )
+            status = RepositoryStatus.of(volume, [b.found for b in target.repository(volume)])
             if checked and volume in target.damaged:
                 status = msgspec.structs.replace(
                     status, damage=f"a pack file of volume {volume} is damaged"
@@ -180,22 +200,25 @@ class FakeRun:
         work, selected = self.work, self._selected(target)
         grains = {item for each in selected for item in each.grains.items()}
         await asyncio.sleep(len(grains) * target.grain_s)
-        volumes: set[str] = {v.id for v in (work.volume, *(b.volume for b in selected)) if v}
+        volumes = {work.repository, *(each.volume.id for each in selected)} - {""}
         if work.operation is Operation.REPAIR:
             target.damaged -= volumes
         self._describe(target, volumes, checked=True)
-        self._find(target)
+        if not selected:
+            raise NotFoundError(f"target {work.target} has no backups of volume {work.selector}")
         for each in self.status.repositories or ():
             if each.damage:
                 raise DamagedError(each.damage)
         if work.operation is Operation.MAINTAIN:
             self._set(message=target.prune_error)
         for backup in selected:
-            if work.volume and (backup.volume.id, backup.device) == (work.volume.id, work.device):
+            if work.volume and backup.content == (work.volume.id, work.device):
                 snapshot = await self._read(target, backup.volume, None)
                 self._set(compared=backup.found.name)
                 if snapshot.grains != backup.grains:
                     raise DamagedError(f"backup {backup.found.name} differs from its snapshot")
+        own = (each.found for each in target.repository(work.repository))
+        self._set(backups=tuple(each for each in own if each.made_s < work.suspect_s))
 
     @contextmanager
     def _device(self) -> Iterator[Block]:
@@ -228,13 +251,15 @@ class FakeRun:
         return value if isinstance(value, int) else 0
 
     async def _back_up(self, target: FakeTarget) -> None:
-        work, volume = self.work, self.work.volume
-        assert volume is not None
-        own = {each.device: each for each in target.backups if each.volume.id == volume.id}
-        if work.device not in own:
-            own[work.device] = await self._read(target, volume, own.get(work.base))
-            target.backups.append(own[work.device])
-        self._set(backups=(own[work.device].found,), message="")
+        work = self.work
+        assert work.volume is not None
+        volume = msgspec.structs.replace(work.volume, id=work.repository)
+        target.register(volume.id, volume.name, work.made_s)
+        own = {each.content: each for each in target.repository(volume.id)}
+        if (content := (work.volume.id, work.device)) not in own:
+            own[content] = await self._read(target, volume, own.get((work.volume.id, work.base)))
+            target.backups.append(own[content])
+        self._set(backups=(own[content].found,), message="")
         for each in _expired(list(own.values()), work.keep or Keep(), work.lag_s):
             self._set(message=target.prune_error)
             if not target.prune_error:
@@ -261,24 +286,25 @@ class FakeRun:
                         self._open()
                     grain += count or 1
                     self._set(done_bytes=self.status.done_bytes + (count or 1) * GRAIN_BYTES)
-        is_taken = any(
-            (each.volume.id, each.found.label) == (volume.id, work.label) for each in target.backups
-        )
+        assert work.volume is not None
+        own = target.repository(volume.id)
+        is_taken = any(each.found.label == work.label for each in own)
+        number = 1 + max((each.number for each in own), default=0)
         found = FoundBackup(
-            id=f"{volume.id}{work.device:040x}",
+            id=f"{work.volume.id}{work.device:040x}",
             volume_id=volume.id,
             volume=volume.name,
-            label=f"{work.label}-{work.device}" if is_taken else work.label,
+            label=f"{work.label}-{number}" if is_taken else work.label,
             size_bytes=volume.size_bytes,
             data_bytes=len(grains) * GRAIN_BYTES,
             added_bytes=read * GRAIN_BYTES,
             made_s=work.made_s,
             scheduled=work.keep is not None,
         )
-        return StoredBackup(found, volume, work.device, grains, read)
+        return StoredBackup(found, volume, (work.volume.id, work.device), number, grains, read)
 
     async def _restore(self, target: FakeTarget, backup: StoredBackup) -> None:
-        own = [each for each in target.backups if each.volume.id == backup.volume.id]
+        own = target.repository(backup.volume.id)
         old = next((each.grains for each in own if each.found.id == self.work.applied), {})
         self._set(total_bytes=backup.found.data_bytes, message=f"copying from {self.work.target}")
         with self._device() as block:
@@ -299,14 +325,14 @@ class FakeRun:
 
 def _expired(backups: list[StoredBackup], keep: Keep, lag_s: float) -> list[StoredBackup]:
     """Applies the retention, with periods of equal length in place of calendar periods."""
-    scheduled = sorted((b for b in backups if b.found.scheduled), key=lambda b: -b.device)
-    kept = {each.device for each in scheduled[: max(1, keep.last)]}
+    scheduled = sorted((b for b in backups if b.found.scheduled), key=lambda b: -b.number)
+    kept = {each.number for each in scheduled[: max(1, keep.last)]}
     for name, period_s in _PERIODS_S.items():
         latest: dict[float, int] = {}
         for each in scheduled:
-            latest.setdefault((each.found.made_s - lag_s) // period_s, each.device)
+            latest.setdefault((each.found.made_s - lag_s) // period_s, each.number)
         kept.update(list(latest.values())[: getattr(keep, name)])
-    return [] if keep == Keep() else [each for each in scheduled if each.device not in kept]
+    return [] if keep == Keep() else [each for each in scheduled if each.number not in kept]
 
 
 class FakeBackupRunner:

@@ -74,5 +74,5 @@ def test_second_site_takes_over(lab_template: None, debs: tuple[Path, ...]) -> N
         sh(second, "vastskyctl backup update data --no-wait")
         interrupted.result()
         first.kill()
-        sh(second, "vastskyctl volume promote data; vastskyctl volume attach data")
+        sh(second, "vastskyctl volume promote data --no-update; vastskyctl volume attach data")
         assert checksum(second) == expected

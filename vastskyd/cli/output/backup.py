@@ -75,7 +75,7 @@ def _backup_row(backup: views.VolumeBackup) -> tuple[str, ...]:
         format_size(backup.size_bytes),
         format_size(backup.added_bytes),
         "schedule" if backup.scheduled else "",
-        format_time(backup.verified_s),
+        "suspect" if backup.suspect else format_time(backup.verified_s),
     )
 
 
@@ -88,7 +88,9 @@ def print_statuses(found: views.BackupOverview) -> None:
             made, every = format_time(origin.made_s), _updates(origin)
             rows.append((volume.name, origin.target, "standby", made, "", every))
             problems += [f"{volume.name} from {origin.target}: {origin.error}"] * bool(origin.error)
-        elif not volume.backups and all(each.volume_id != volume.id for each in found.retained):
+        elif not volume.backups and all(
+            each.volume_id != (volume.identity or volume.id) for each in found.retained
+        ):
             rows.append((volume.name, "", "none", "", "", ""))
         for each in volume.backups:
             problems += [f"{volume.name} to {each.target}: {text}" for text in _problems(each)]

@@ -81,6 +81,7 @@ def show_volume(view: views.VolumeView) -> None:
     print_properties(
         (
             ("Volume", f"{view.name} ({view.id})"),
+            ("Identity", "" if view.identity == view.id else view.identity),
             ("Size", f"{format_size(view.size_bytes)}, {_legs(view)}, {view.layout}{thin}"),
             ("Raw size", raw_cell(view)),
             ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
@@ -113,6 +114,12 @@ def show_volume(view: views.VolumeView) -> None:
     if view.snapshots:
         say()
         print_snapshots([(view.name, each) for each in view.snapshots])
+
+
+def announce_new_id(view: views.VolumeView) -> None:
+    """Names what does not follow a volume that is compacted or replaced."""
+    iscsi = ", and its iSCSI initiators must discover a new target name" * bool(view.initiators)
+    say(f"with a new id, volume {view.name} gets new links in by-id/{iscsi}", err=True)
 
 
 def _show_segments(view: views.VolumeView) -> None:

@@ -67,8 +67,8 @@ RESTRICTIONS: Final = (
     Restriction(
         stores.in_store,
         _all_but(
-            r.CompactVolume, r.DeleteVolume, r.RenameVolume, r.ServeMount, r.ServeVolume,
-            r.ShareVolume, r.StopServing,
+            r.CompactVolume, r.DeleteVolume, r.RenameVolume, r.ReplaceVolume, r.ServeMount,
+            r.ServeVolume, r.ShareVolume, r.StopServing,
         ),
     ),
     Restriction(stores.in_attached_store, _all_but(r.RollBackVolume)),

@@ -1,16 +1,19 @@
 """Restores the standby heads, services and snapshot schedules of rebuilt volumes."""
 
+import hashlib
 from collections.abc import Iterator
 
 import msgspec
 
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
-from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Evidence, Extension, Recovered
+from vastskyd.manager.state.identities import claimants, owner_of
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import VolumeSettings, settings_of
+from vastskyd.model.ids import VolumeId
 from vastskyd.model.protocol.host_inventory import StackInventory
 
 _USES_UNKNOWN = 1000
@@ -24,9 +27,10 @@ def with_settings(
     extensions: tuple[Extension[PlanningContext], ...],
     *,
     has_missing_disk: bool,
+    earlier: ClusterState | None = None,
 ) -> Recovered:
     """Returns the volume with the newest settings, and notes for the user. `before` is its record
-    in an earlier database, which may come from an old backup. `stack` is what its head
+    in the `earlier` database, which may come from an old backup. `stack` is what its head
     runs. `has_missing_disk` refers to segment 0."""
     copies = [] if before is None else [(before.segments[0].revision, settings_of(before))]
     copies += [(f.record.set_revision, f.record.settings) for f in found if f.record.settings]
@@ -38,11 +42,28 @@ def with_settings(
     was_omitted = any(f.record.set_revision > revision for f in found if f.record.segment == 0)
     if volume.last_use:  # later uses may exist on hosts that were not found
         volume = msgspec.structs.replace(volume, last_use=volume.last_use + _USES_UNKNOWN)
-    evidence, notes = Evidence(before, stack, has_missing_disk or was_omitted), list[str]()
+    owner, notes = owner_of(earlier, volume.repository) if earlier else None, list[str]()
+    evidence = Evidence(before, stack, has_missing_disk or was_omitted, owner)
     for extension in extensions:
         volume, more = extension.recover_volume(volume, evidence)
         notes += more
     return volume, tuple(notes)
+
+
+def settle_identities(records: Transaction) -> Iterator[str]:
+    """Leaves each identity to at most one volume. Two have it if disks have missed a replacement.
+    Unless the successor is certain, both lose it, so that neither expires the other's backups."""
+    for identity in sorted({each.identity for each in records.volumes.values() if each.identity}):
+        rivals = [each for each in claimants(records, identity) if each.replaces is None]
+        heirs = [each for each in rivals if each.identity and not each.name.startswith("deleted-")]
+        for volume in (each for each in rivals if rivals[1:] and [each] != heirs):
+            own = hashlib.sha256(f"{volume.id} {identity}".encode()).hexdigest()[: len(identity)]
+            records.put(msgspec.structs.replace(volume, identity=VolumeId(own), backups=()))
+            names = " and ".join(each.name for each in rivals)
+            yield (
+                f"one of the volumes {names} had replaced the other; {volume.name} starts new"
+                " backups, which no standby volume follows"
+            )
 
 
 def settle_services(records: Transaction) -> Iterator[str]:

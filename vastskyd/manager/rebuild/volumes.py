@@ -41,7 +41,7 @@ from vastskyd.manager.rebuild.parity import (
     volume_layout,
     with_parity,
 )
-from vastskyd.manager.rebuild.settings import settle_services, with_settings
+from vastskyd.manager.rebuild.settings import settle_identities, settle_services, with_settings
 from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
@@ -111,6 +111,7 @@ class _Rebuilding:
         self._notes += settle_services(self._transaction)
         for extension in self._source.extensions:
             self._notes += extension.finish_recovery(self._transaction)
+        self._notes += settle_identities(self._transaction)
         self._notes += access.restore_key(self._source, self._transaction)
         self._release_unused()
         self._check_attached()
@@ -217,6 +218,7 @@ class _Rebuilding:
             stack,
             self._source.extensions,
             has_missing_disk=not legs or any(self._is_unseen(leg.extent) for leg in legs),
+            earlier=self._source.before,
         )
         self._notes += notes
         for use in volume.uses:

@@ -63,6 +63,8 @@ class Evidence(msgspec.Struct, frozen=True):
     before: Volume | None
     stack: StackInventory | None
     may_be_outdated: bool
+    owner: Volume | None = None
+    """The earlier record with its identity."""
 
 
 Recovered = tuple[Volume, tuple[str, ...]]
@@ -89,6 +91,8 @@ class Extension(msgspec.Struct, Generic[C], frozen=True):
     on_deleted: Callable[[C, Volume], None] = lambda *_: None
     on_data_changed: Callable[[C, Volume], None] = lambda *_: None
     """Called when data may have changed without a write: by a scrub or a forced attach."""
+    on_corruption: Callable[[C, Volume], None] = lambda *_: None
+    """Called when a scrub has found differences, so earlier reads may have returned wrong data."""
 
     volume_spec: Callable[[C, Volume, VolumeSpec], VolumeSpec] = lambda _c, _v, spec: spec
     """Completes the volume's desired state for its head."""

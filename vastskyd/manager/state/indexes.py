@@ -22,12 +22,17 @@ GROWN_POOL = "grown pool"
 """The tag of volumes without snapshots whose pool has been extended or added."""
 
 
+def identity_tag(identity: str) -> str:
+    return f"identity {identity}"
+
+
 def _tags(volume: Volume) -> Collection[str]:
-    if volume.pool is None:
-        return volume.labels and selectors(volume.labels)
-    snapshots = volume.pool.snapshots
+    if not (volume.pool or volume.labels or volume.identity):
+        return ()
+    snapshots = volume.pool.snapshots if volume.pool else ()
     tags = selectors(volume.labels) | {f"@{each.name}" for each in snapshots if not each.automatic}
-    return tags | {GROWN_POOL} if volume.segments[1:] and not snapshots else tags
+    tags |= {identity_tag(volume.identity)} if volume.identity else set()
+    return tags | {GROWN_POOL} if volume.pool and volume.segments[1:] and not snapshots else tags
 
 
 # Both the constructor and `follow` fill the attributes that these two tables name.
@@ -69,7 +74,7 @@ class Indexes:
     `used_on` holds the shared volumes that each host uses.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class.
-    `tagged` holds the volumes by label, by label key, and by `@NAME` of each manual snapshot.
+    `tagged` holds the volumes by label, label key, identity, and `@NAME` of each manual snapshot.
     `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
     """

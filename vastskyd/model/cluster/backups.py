@@ -1,12 +1,12 @@
 """Defines the manager's records of backup targets, schedules and the work of backup jobs."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import ClassVar, Final
 
 from vastskyd.model.backup_access import BackupAccess
-from vastskyd.model.errors import InvalidError
+from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import JobId, NodeId, VolumeId
 from vastskyd.model.record import Duration, PointInTime, Record, SparseRecord
 
@@ -19,6 +19,7 @@ RESTORE_PREFIX: Final = ".restore-"
 REPOSITORIES_MAX: Final = 1000
 """How many repositories a run reports, and a target's record describes."""
 NAMES_MAX: Final = 8
+NAMESAKES_MAX: Final = 32
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
@@ -49,6 +50,13 @@ def backup_selector(text: str, *, label: bool | None = None) -> str:
             hint="`vastskyctl backup list` shows the backups as VOLUME@TIME",
         )
     return text
+
+
+def ambiguous(volume: str, choices: Sequence[str]) -> ConflictError:
+    return ConflictError(
+        f"{len(choices)} volumes in the target were named {volume}",
+        hint=f"use a volume id instead of the name: {', '.join(choices[:NAMESAKES_MAX])}",
+    )
 
 
 def lost_head_note(target: str, folder: str) -> str:
@@ -97,6 +105,7 @@ class BackupPlan(SparseRecord):
         "full_s": 3,
         "mismatch": 3,
         "mismatched": 3,
+        "suspect_s": 4,
     }
 
     target: str
@@ -133,6 +142,8 @@ class BackupPlan(SparseRecord):
     """The difference that the last comparison found."""
     mismatched: str = ""
     """The last backup that differed from its snapshot."""
+    suspect_s: PointInTime = 0.0
+    """Backups from before this time may have been read from a corrupt leg."""
 
 
 class RetainedBackups(SparseRecord):
@@ -233,7 +244,10 @@ class UnreadableVolume(Record):
 class Work(SparseRecord):
     """An operation and its arguments. Repeating it after an interruption is harmless."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"compare": 3, "lag_s": 3, "update": 3, "applied": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        **dict.fromkeys(("compare", "lag_s", "update", "applied"), 3),
+        **dict.fromkeys(("identity", "name", "suspect_s"), 4),
+    }
 
     operation: Operation
     target: str
@@ -264,6 +278,17 @@ class Work(SparseRecord):
     update: bool = False
     """The restore is for an existing standby volume, which holds the backup `applied`, if known."""
     applied: str = ""
+    identity: str = ""
+    """`Volume.identity` of the volume that is backed up or verified."""
+    name: str = ""
+    """The name that the user gave, if `selector` is the cluster's own volume of that name."""
+    suspect_s: PointInTime = 0.0
+    """The `BackupPlan.suspect_s` that a verification reports on, or that a backup leaves."""
+
+    @property
+    def repository(self) -> str:
+        """The id under which `volume` is backed up; empty without one."""
+        return self.identity or (self.volume.id if self.volume else "")
 
 
 class BackupRun(SparseRecord):
@@ -284,6 +309,7 @@ class BackupTask(SparseRecord):
         "targets": 3,
         "note": 3,
         "origin": 3,
+        "again": 4,
     }
 
     id: JobId
@@ -315,3 +341,5 @@ class BackupTask(SparseRecord):
     """A remark for the job's result."""
     origin: Origin | None = None
     """What a standby volume records when its restore is complete."""
+    again: bool = False
+    """An update was requested after this one had begun, so it searches again when it ends."""

@@ -4,7 +4,7 @@
 """
 
 from collections.abc import Mapping
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 from typing import ClassVar, Final, NamedTuple
 
 import msgspec
@@ -321,6 +321,15 @@ class Attachment(SparseRecord):
     """The head's boot id when it began to attach, repair or detach the volume, or empty."""
 
 
+class Kept(Enum):
+    """Whether a field survives when a volume gets a new id: by compaction, or by replacement."""
+
+    NEVER = auto()  # the state of its extents, its attachment or a job
+    CLONED = auto()  # describes the data, so a compaction's clone has it anyway
+    COMPACTED = auto()  # a compaction copies it; a replacement has its own
+    ALWAYS = auto()
+
+
 class VolumeField(NamedTuple):
     """Says where a field of `Volume` is copied unchanged (model/cluster/volume_settings.py).
 
@@ -329,6 +338,7 @@ class VolumeField(NamedTuple):
 
     level: int
     """The protocol level that added the field."""
+    kept: Kept
     stored: bool = False
     """It is among the settings on the volume's disks, so it survives the loss of the database."""
     inherited: bool = False
@@ -340,56 +350,59 @@ class VolumeField(NamedTuple):
 
 
 VOLUME_FIELDS: Final = {
-    "id": VolumeField(level=0, shown=True),
-    "name": VolumeField(level=0, shown=True),
-    "size_bytes": VolumeField(level=0),
-    "copies": VolumeField(level=0, shown=True),
-    "layout": VolumeField(level=0, shown=True),
-    "state": VolumeField(level=0),
-    "segments": VolumeField(level=0),
-    "epoch": VolumeField(level=0),
-    "attachment": VolumeField(level=0),
-    "standby": VolumeField(level=0, stored=True, shown=True),
-    "created_s": VolumeField(level=0, shown=True),
-    "scrub": VolumeField(level=0),
-    "scrubbed": VolumeField(level=0, shown=True),
-    "scrub_order": VolumeField(level=0),
-    "scrub_failed_s": VolumeField(level=0),
-    "unclean": VolumeField(level=0),
-    "sector_bytes": VolumeField(level=1),
-    "transport": VolumeField(level=1, inherited=True, shown=True),
-    "serving": VolumeField(level=1, stored=True),
-    "growing": VolumeField(level=1),
-    "growing_to_bytes": VolumeField(level=1),
-    "pool": VolumeField(level=1),
-    "schedule": VolumeField(level=1, stored=True),
-    "unclean_heads": VolumeField(level=2),
-    "backups": VolumeField(level=2),
-    "backup_source": VolumeField(level=2),
-    "restoring": VolumeField(level=2),
-    "origin": VolumeField(level=3, stored=True),
-    "key_id": VolumeField(level=2, inherited=True, backed_up=True, shown=True),
-    "unformatted": VolumeField(level=2),
-    "store": VolumeField(level=2, stored=True),
-    "labels": VolumeField(level=2, stored=True, shown=True),
-    "for_guest": VolumeField(level=2, stored=True, inherited=True, backed_up=True, shown=True),
-    "queued_bytes": VolumeField(level=2),
-    "journals": VolumeField(level=2),
-    "last_journal": VolumeField(level=2),
-    "auto_legs": VolumeField(level=2, stored=True, inherited=True, shown=True),
-    "disk_class": VolumeField(level=2, stored=True, inherited=True, shown=True),
-    "outside_class": VolumeField(level=2, shown=True),
-    "local_copy": VolumeField(level=2, stored=True, inherited=True, shown=True),
-    "home": VolumeField(level=2, stored=True),
-    "cache": VolumeField(level=2, stored=True, inherited=True, shown=True),
-    "cached": VolumeField(level=2, stored=True),
-    "shared": VolumeField(level=2, stored=True, inherited=True, shown=True),
-    "uses": VolumeField(level=2, stored=True),
-    "last_use": VolumeField(level=2, stored=True),
-    "move_to": VolumeField(level=2),
-    "moved_from": VolumeField(level=2),
-    "replaces": VolumeField(level=3, stored=True),
-    "deleting": VolumeField(level=3, stored=True, shown=True),
+    "id": VolumeField(0, Kept.NEVER, shown=True),
+    "name": VolumeField(0, Kept.ALWAYS, shown=True),
+    "size_bytes": VolumeField(0, Kept.CLONED),
+    "copies": VolumeField(0, Kept.CLONED, shown=True),
+    "layout": VolumeField(0, Kept.CLONED, shown=True),
+    "state": VolumeField(0, Kept.NEVER),
+    "segments": VolumeField(0, Kept.NEVER),
+    "epoch": VolumeField(0, Kept.NEVER),
+    "attachment": VolumeField(0, Kept.NEVER),
+    "standby": VolumeField(0, Kept.ALWAYS, stored=True, shown=True),
+    "created_s": VolumeField(0, Kept.COMPACTED, shown=True),
+    "scrub": VolumeField(0, Kept.NEVER),
+    "scrubbed": VolumeField(0, Kept.COMPACTED, shown=True),
+    "scrub_order": VolumeField(0, Kept.NEVER),
+    "scrub_failed_s": VolumeField(0, Kept.COMPACTED),
+    "unclean": VolumeField(0, Kept.NEVER),
+    "sector_bytes": VolumeField(1, Kept.CLONED),
+    "transport": VolumeField(1, Kept.ALWAYS, inherited=True, shown=True),
+    "serving": VolumeField(1, Kept.ALWAYS, stored=True),
+    "growing": VolumeField(1, Kept.NEVER),
+    "growing_to_bytes": VolumeField(1, Kept.NEVER),
+    "pool": VolumeField(1, Kept.NEVER),
+    "schedule": VolumeField(1, Kept.ALWAYS, stored=True),
+    "unclean_heads": VolumeField(2, Kept.NEVER),
+    "backups": VolumeField(2, Kept.ALWAYS),
+    "backup_source": VolumeField(2, Kept.NEVER),
+    "restoring": VolumeField(2, Kept.NEVER),
+    "origin": VolumeField(3, Kept.NEVER, stored=True),
+    "key_id": VolumeField(2, Kept.CLONED, inherited=True, backed_up=True, shown=True),
+    "unformatted": VolumeField(2, Kept.NEVER),
+    "store": VolumeField(2, Kept.NEVER, stored=True),
+    "labels": VolumeField(2, Kept.ALWAYS, stored=True, shown=True),
+    "for_guest": VolumeField(
+        2, Kept.COMPACTED, stored=True, inherited=True, backed_up=True, shown=True
+    ),
+    "queued_bytes": VolumeField(2, Kept.NEVER),
+    "journals": VolumeField(2, Kept.NEVER),
+    "last_journal": VolumeField(2, Kept.NEVER),
+    "auto_legs": VolumeField(2, Kept.COMPACTED, stored=True, inherited=True, shown=True),
+    "disk_class": VolumeField(2, Kept.ALWAYS, stored=True, inherited=True, shown=True),
+    "outside_class": VolumeField(2, Kept.NEVER, shown=True),
+    "local_copy": VolumeField(2, Kept.ALWAYS, stored=True, inherited=True, shown=True),
+    "home": VolumeField(2, Kept.COMPACTED, stored=True),
+    "cache": VolumeField(2, Kept.ALWAYS, stored=True, inherited=True, shown=True),
+    "cached": VolumeField(2, Kept.NEVER, stored=True),
+    "shared": VolumeField(2, Kept.ALWAYS, stored=True, inherited=True, shown=True),
+    "uses": VolumeField(2, Kept.NEVER, stored=True),
+    "last_use": VolumeField(2, Kept.COMPACTED, stored=True),
+    "move_to": VolumeField(2, Kept.NEVER),
+    "moved_from": VolumeField(2, Kept.NEVER),
+    "replaces": VolumeField(3, Kept.NEVER, stored=True),
+    "deleting": VolumeField(3, Kept.NEVER, stored=True, shown=True),
+    "identity": VolumeField(4, Kept.ALWAYS, stored=True),
 }
 
 
@@ -488,6 +501,13 @@ class Volume(SparseRecord):
     replaces: Replacement | None = None
     deleting: bool = False
     """It was deleted, and remains only for its snapshots and clones."""
+    identity: VolumeId = VolumeId("")
+    """Set if it has taken another volume's place, or has been replaced."""
+
+    @property
+    def repository(self) -> VolumeId:
+        """The id under which it is backed up."""
+        return self.identity or self.id
 
     @property
     def header_bytes(self) -> int:

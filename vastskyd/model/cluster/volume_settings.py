@@ -6,7 +6,7 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from vastskyd.model.cluster.records import VOLUME_FIELDS, Volume
+from vastskyd.model.cluster.records import VOLUME_FIELDS, Kept, Volume
 from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.record import Record, SparseRecord
 
@@ -14,6 +14,10 @@ STORED: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.sto
 INHERITED: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.inherited)
 BACKED_UP: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.backed_up)
 SHOWN: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.shown)
+KEPT_BY_REPLACEMENT: Final = tuple(n for n, f in VOLUME_FIELDS.items() if f.kept is Kept.ALWAYS)
+KEPT_BY_COMPACTION: Final = tuple(
+    name for name, field in VOLUME_FIELDS.items() if field.kept in (Kept.COMPACTED, Kept.ALWAYS)
+)
 
 _STORED_SINCE_LEVEL: Final = 2
 _StoredFields: Any = msgspec.defstruct(

@@ -76,7 +76,7 @@ class RepositoryStatus(SparseRecord):
 
 
 class RunStatus(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"repositories": 3, "compared": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"repositories": 3, "compared": 3, "rivals": 4}
 
     id: str
     started: bool = True
@@ -90,7 +90,7 @@ class RunStatus(SparseRecord):
     """Empty unless the run has failed."""
     hint: str = ""
     backups: tuple[FoundBackup, ...] = ()
-    """The backups that were listed, or the one that was created, found or deleted."""
+    """The backups listed or suspected, or the one that was created, found or deleted."""
     unreadable: tuple[UnreadableVolume, ...] = ()
     next: str = ""
     """The token of a listing's next page."""
@@ -100,6 +100,8 @@ class RunStatus(SparseRecord):
     """Those that were opened, checked or deleted from. Release 0.4.0 reports none."""
     compared: str = ""
     """The backup that was compared with its snapshot. An error is then a difference."""
+    rivals: tuple[str, ...] = ()
+    """The ids of other volumes that may be meant instead of the one that was found."""
 
 
 class BackupsReportedState(SparseRecord):

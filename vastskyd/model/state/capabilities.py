@@ -269,6 +269,13 @@ class Capability(Enum):
         volumes=lambda volume: volume.replaces,
         jobs=(JobKind.COMPACT,),
     )
+    IDENTITIES = Row(
+        "a replaced volume, or one that has kept its backups in a compaction,",
+        "0.6.0",
+        Scope.ALL,
+        roles=_MANAGER_AND_HEAD,
+        volumes=lambda volume: volume.identity,
+    )
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),

@@ -28,6 +28,7 @@ from vastskyd.cli.options import (
     optional_size_bytes,
 )
 from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.volume import announce_new_id
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import COPIES_MAX
@@ -130,8 +131,8 @@ def compact(name: str, wait: bool, options: RequestOptions, no_wait: bool, as_js
     """Return a volume's unused space to the cluster.
 
     The volume must be detached and have no snapshots. The command returns when it can be attached
-    again, and its data is copied to new space in the background. It keeps its name, settings and
-    schedules, but gets a new id, iSCSI target name and backup repository.
+    again, and its data is copied to new space in the background. It keeps its name, settings,
+    schedules and backups, but gets a new id and iSCSI target name.
 
     \b
     Example:
@@ -143,6 +144,8 @@ def compact(name: str, wait: bool, options: RequestOptions, no_wait: bool, as_js
         raise click.UsageError("--no-wait cannot be combined with --wait")
     request = options.apply(requests.CompactVolume(volume=name))
     with connect() as client:
+        if not (volume := ask_volume(client, name)).head:
+            _announce_compaction(client, volume)
         if wait or no_wait or options.dry_run:
             start_job(client, request, as_json=as_json, no_wait=no_wait)
             return
@@ -155,6 +158,15 @@ def compact(name: str, wait: bool, options: RequestOptions, no_wait: bool, as_js
         report_end(job, as_json=as_json)
     elif not as_json:
         say(f"volume {job.about} can be attached; its space returns when job {job.id} ends")
+
+
+def _announce_compaction(client: "Client", volume: views.VolumeView) -> None:
+    announce_new_id(volume)
+    if volume.backups and volume.identity in ("", volume.id):
+        nodes = client.ask(requests.ListNodes(), views.NodeList).nodes
+        if any(node.version == "0.5.0" for node in nodes):
+            say("while a host runs 0.5.0, its backups start again: the existing ones never expire,"
+                " and standby volumes must be created again", err=True)  # fmt: skip
 
 
 class _PendingSnapshot:

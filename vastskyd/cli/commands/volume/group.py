@@ -87,6 +87,7 @@ volume.commands = LazyCommands(
         "grow": "volume.grow:grow",
         "promote": "volume.promote:promote",
         "rename": "volume.rename:rename",
+        "replace": "volume.replace:replace",
         "move": "volume.move:move",
         "delete": "volume.delete:delete",
         "snapshot": "volume.snapshot_aliases:snapshot",

@@ -12,14 +12,20 @@ from vastskyd.model.api import requests
 @click.command()
 @names_argument
 @option("--force", field=requests.PromoteVolume.force, is_flag=True)
+@option("--no-update", field=requests.PromoteVolume.no_update, is_flag=True)
 @job_options
 def promote(
-    names: tuple[str, ...], force: bool, options: RequestOptions, no_wait: bool, as_json: bool
+    names: tuple[str, ...],
+    force: bool,
+    no_update: bool,
+    options: RequestOptions,
+    no_wait: bool,
+    as_json: bool,
 ) -> None:
     """Turn standby volumes into ordinary volumes.
 
-    Each volume equals the last backup that it has completely received, and is never updated again.
-    If the target is still reachable, run `backup update` first. The original is not stopped.
+    Each volume is first updated to the latest backup, and is not promoted if that fails. If the
+    target cannot be read, it is promoted with the backup that it has. The original is not stopped.
 
     \b
     Example:
@@ -27,6 +33,9 @@ def promote(
 
     With --json: Job; JobList for several volumes.
     """
-    changes = {name: requests.PromoteVolume(volume=name, force=force) for name in names}
+    changes = {
+        name: requests.PromoteVolume(volume=name, force=force, no_update=no_update)
+        for name in names
+    }
     with connect() as client:
         start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)

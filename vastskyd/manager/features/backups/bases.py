@@ -9,14 +9,16 @@ import zlib
 import msgspec
 
 from vastskyd.manager.features.backups.standbys import recover_origin
-from vastskyd.manager.features.backups.state import tasks_of
+from vastskyd.manager.features.backups.state import change_results, results_of, tasks_of
 from vastskyd.manager.features.backups.times import DAY_S
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Evidence, Recovered
+from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.model.cluster.backups import BackupPlan
 from vastskyd.model.cluster.records import LegState, Segment, Volume
 
 FULL_EVERY_S = 30 * DAY_S
+_INSTANT_S = 0.001
 
 
 def legs_mark(segments: tuple[Segment, ...]) -> str:
@@ -49,7 +51,20 @@ def require_full_backups(context: PlanningContext, volume: Volume) -> None:
     context.records.put(volume)
 
 
+def suspect_backups(context: PlanningContext, volume: Volume) -> None:
+    """Marks the existing and running backups. Only the latest can still be compared."""
+    for task in tasks_of(context, volume.id):
+        work = msgspec.structs.replace(task.work, suspect_s=task.work.made_s + _INSTANT_S)
+        context.records.put(msgspec.structs.replace(task, work=work))
+    for target in context.records.backup_targets:
+        if last_s := results_of(context, volume.repository, target).last_success_s:
+            change_results(context, volume.repository, target, suspect_s=last_s + _INSTANT_S)
+
+
 def recover_plans(volume: Volume, evidence: Evidence) -> Recovered:
-    """Takes the plans from the earlier record, because disks do not store them."""
-    plans = () if evidence.before is None else _without_trusted_bases(evidence.before.backups)
+    """Takes the plans from the earlier record of its identity, because disks do not store them."""
+    before, plans = evidence.owner, tuple[BackupPlan, ...]()
+    if before is not None and not volume.deleting:
+        is_same = before.id == volume.id
+        plans = _without_trusted_bases(before.backups) if is_same else inherited_plans(before)
     return recover_origin(msgspec.structs.replace(volume, backups=plans), evidence)

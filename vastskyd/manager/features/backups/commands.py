@@ -10,7 +10,12 @@ from vastskyd.manager.commands.snapshots import check_space
 from vastskyd.manager.features.backups.guards import interrupted
 from vastskyd.manager.features.backups.results import fail_task
 from vastskyd.manager.features.backups.snapshots import no_base, older_head, start_backup
-from vastskyd.manager.features.backups.standbys import origins, start_update, with_origin
+from vastskyd.manager.features.backups.standbys import (
+    origins,
+    start_update,
+    try_update,
+    with_origin,
+)
 from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
@@ -22,6 +27,7 @@ from vastskyd.manager.features.backups.state import (
     put_plan,
     results_of,
     retain,
+    selected_volume,
     start_task,
     update_of,
     usable_heads,
@@ -71,7 +77,7 @@ from vastskyd.model.errors import (
     InvalidError,
     UnreachableError,
 )
-from vastskyd.model.ids import NodeId, VolumeId, volume_name
+from vastskyd.model.ids import NodeId, volume_name
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.times import format_duration
 
@@ -225,12 +231,12 @@ def create_backup(context: PlanningContext, request: requests.CreateBackup) -> J
 def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) -> None:
     volume = context.records.volume(request.volume)
     target = _target_for(context, volume, request.target).name
-    old = results_of(context, volume.id, target).schedule
+    old = results_of(context, volume.repository, target).schedule
     schedule = _schedule(context, request, weekday_of(old)) if request.every_s else None
     plan, what = BackupPlan(target=target), "no longer backed up"
     if schedule is not None:
         _check_targets(context, volume, target)
-        plan = results_of(context, volume.id, target)
+        plan = results_of(context, volume.repository, target)
         index = index_plan(context, volume, target).schedule
         if index and _times(index) == _times(schedule):  # a set is due together with its index
             schedule = msgspec.structs.replace(schedule, first_s=index.first_s)
@@ -245,7 +251,7 @@ def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) 
         what = f"backed up every {format_duration(schedule.every_s)}"
     if plan != (before := plan_of(volume, target) or BackupPlan(target=target)):
         if schedule is None:
-            retain(context, volume.id, before)
+            retain(context, volume.repository, before)
         put_plan(context, volume.id, plan)
         message = f"volume {volume.name} is {what} to {target}"
         context.event(Severity.INFO, "backup-schedule-set", volume.id, message)
@@ -300,14 +306,12 @@ def _schedule(
 # --- existing backups ---------------------------------------------------------------------
 
 
-def _find_volume(context: PlanningContext, selector: str) -> Volume | None:
-    text = selector.partition("@")[0]
-    return context.records.volumes.get(VolumeId(text)) or context.records.volume_named(text)
-
-
 def _work(context: PlanningContext, operation: Operation, selector: str, target_text: str) -> Work:
     _check_queue(context)
-    target = _target_for(context, _find_volume(context, selector), target_text)
+    volume, (text, at, label) = selected_volume(context, selector), selector.partition("@")
+    target = _target_for(context, volume, target_text)
+    if volume and volume.id == text and not names_of(results_of(context, text, target.name)):
+        selector = volume.repository + at + label
     return Work(operation=operation, target=target.name, access=target.access, selector=selector)
 
 
@@ -316,12 +320,12 @@ def verify_backups(context: PlanningContext, request: requests.VerifyBackups) ->
     selector = backup_selector(request.volume, label=False)
     if request.repair and request.compare:
         raise InvalidError("a repair cannot include a comparison", hint="use one after the other")
-    volume = _find_volume(context, selector)
+    volume = selected_volume(context, selector)
     if request.compare:
-        volume = context.records.volume(selector)
+        volume = volume or context.records.volume(selector)
         targets = _comparable_targets(context, volume, request.target)
     else:
-        own = selector if volume is None else volume.id
+        own = selector if volume is None else volume.repository
         plans = (p for each, p in all_results(context) if each == own or selector in names_of(p))
         targets = sorted({plan.target for plan in plans if names_of(plan)})
     if request.target or not targets or (request.repair and targets[1:]):
@@ -331,7 +335,9 @@ def verify_backups(context: PlanningContext, request: requests.VerifyBackups) ->
     if volume is None or volume.restoring or volume.origin:
         return start_task(context, work, selector, targets=tuple(targets))
     known = BackedUpVolume(id=volume.id, name=volume.name, size_bytes=0)
-    work = msgspec.structs.replace(work, volume=known, compare=request.compare)
+    work = msgspec.structs.replace(
+        work, volume=known, identity=volume.identity, compare=request.compare
+    )
     return start_task(context, work, volume.name, volume.id, targets=tuple(targets))
 
 
@@ -367,8 +373,8 @@ def restore_backup(context: PlanningContext, request: requests.RestoreBackup) ->
     work = msgspec.structs.replace(work, volume=new)
     # The target knows only the names that volumes had at their backups.
     known = context.records.volume_named(work.selector)
-    if known is not None and results_of(context, known.id, work.target).last_backup:
-        work = msgspec.structs.replace(work, selector=known.id)
+    if known is not None and results_of(context, known.repository, work.target).last_backup:
+        work = msgspec.structs.replace(work, selector=known.repository, name=known.name)
     origin = None
     if request.every_s:
         _check_interval(request.every_s, "updates")
@@ -397,11 +403,18 @@ def update_standby(context: PlanningContext, request: requests.UpdateStandby) ->
 
 
 def promote_volume(context: PlanningContext, request: requests.PromoteVolume) -> Job:
-    """Stops the update. The job ends when its head has released the volume, or is being fenced."""
-    _origin_of(volume := context.records.volume(request.volume), force=request.force)
+    """Starts or stops the last update. The job ends when the volume's head has released it, or is
+    being fenced. A paused standby may have been promoted and written, so it is not updated."""
+    origin = _origin_of(volume := context.records.volume(request.volume), force=request.force)
     check_hosts(context, Capability.STANDBY_VOLUMES, reported_hosts(context, all_managers(context)))
+    task, is_paused = update_of(context, volume.id), origin.error and not origin.every_s
+    if origin.backup and not request.no_update:
+        if task or not is_paused:
+            try_update(context, volume, origin)
+    elif task and task.outcome:
+        context.records.put(msgspec.structs.replace(task, again=False))
+    elif task:
+        fail_task(context, task, CancelledError(f"volume {volume.name} was promoted"))
     for job in context.running_jobs(JobKind.PROMOTE, subject=volume.id):
         return job
-    if (task := update_of(context, volume.id)) and not task.outcome:
-        fail_task(context, task, CancelledError(f"volume {volume.name} was promoted"))
     return context.start_job(JobKind.PROMOTE, volume.id, volume.name)

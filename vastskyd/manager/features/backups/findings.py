@@ -3,6 +3,7 @@
 import math
 from functools import partial
 
+from vastskyd.manager.features.backups.bases import suspect_backups
 from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
@@ -10,9 +11,9 @@ from vastskyd.manager.features.backups.state import (
     results_of,
 )
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.identities import owner_of
 from vastskyd.model.cluster.backups import REPOSITORIES_MAX, BackupTask, Operation
 from vastskyd.model.errors import DamagedError
-from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.backup_state import RepositoryStatus, RunStatus
 
 ERROR_LENGTH_MAX = 1000
@@ -53,7 +54,8 @@ def checked_repositories(task: BackupTask, status: RunStatus) -> tuple[Repositor
     if status.repositories is not None or not task.volume:
         return status.repositories or ()
     damage = status.message if status.error_code == DamagedError.code else ""
-    return (RepositoryStatus(volume_id=task.volume, verified=not status.error_code, damage=damage),)
+    own = task.work.repository or task.work.selector
+    return (RepositoryStatus(volume_id=own, verified=not status.error_code, damage=damage),)
 
 
 def record_check(context: PlanningContext, task: BackupTask, status: RunStatus) -> str:
@@ -65,25 +67,30 @@ def record_check(context: PlanningContext, task: BackupTask, status: RunStatus) 
         change = partial(change_results, context, found.volume_id, target)
         if status.repositories is not None:
             record_contents(context, target, found)
-            is_own = VolumeId(found.volume_id) in context.records.volumes
+            is_own = owner_of(context.records, found.volume_id) is not None
             is_listed = found.last_backup or not found.names
             if is_own and is_listed and not damage and found.made_s < plan.last_success_s:
                 lost = damage = f"backup {plan.last_backup} is missing from {target}"
         if damage:
             change(damage=damage[:ERROR_LENGTH_MAX])
         elif found.verified and task.work.operation is Operation.VERIFY:
-            change(damage="", verified_s=_verified_s(context, task, VolumeId(found.volume_id)))
-    change = partial(change_results, context, task.volume, target)
+            change(damage="", verified_s=_verified_s(context, task, found.volume_id))
+    change = partial(change_results, context, task.work.repository, target)
     if status.compared and status.error_code:
         change(mismatch=status.message[:ERROR_LENGTH_MAX], mismatched=status.compared, legs="")
+        suspect_backups(context, context.records.volumes[task.volume])
     elif status.compared:
-        before = results_of(context, task.volume, target).mismatched
-        change(mismatch="", mismatched="" if before == status.compared else before)
+        plan = results_of(context, task.work.repository, target)
+        change(
+            mismatch="", mismatched="" if plan.mismatched == status.compared else plan.mismatched
+        )
+        change(suspect_s=min(plan.suspect_s, plan.last_success_s))
     return lost
 
 
-def _verified_s(context: PlanningContext, task: BackupTask, volume: VolumeId) -> float:
+def _verified_s(context: PlanningContext, task: BackupTask, repository: str) -> float:
     """Returns the time up to which backups are verified. It precedes any queued backup."""
-    queued = backup_in_progress(context, volume, task.work.target)
+    volume = owner_of(context.records, repository)
+    queued = backup_in_progress(context, volume.id, task.work.target) if volume else None
     limit_s = math.inf if queued is None else queued.work.made_s - 1
     return min(context.records.jobs[task.id].started_s, limit_s)

@@ -9,7 +9,7 @@ from vastskyd.manager.derived.job_progress import (
 )
 from vastskyd.manager.features.backups.results import fail_task
 from vastskyd.manager.features.backups.standbys import follow_promotion
-from vastskyd.manager.features.backups.state import JOB_KINDS, run_status
+from vastskyd.manager.features.backups.state import JOB_KINDS, run_status, update_of
 from vastskyd.manager.features.backups.tasks import (
     awaits_hosts,
     blocker,
@@ -94,7 +94,13 @@ def _cancel_backup(context: PlanningContext, job: Job) -> None:
 
 
 def _promotion_progress(context: PlanningContext, job: Job) -> Progress:
-    return 0, waiting_for_head(context, context.job_volume(job), "stop the update")
+    volume = context.job_volume(job)
+    if (task := update_of(context, volume.id)) is not None:
+        return (
+            0,
+            f"updating it first: {_backup_progress(context, context.records.jobs[task.id])[1]}",
+        )
+    return 0, waiting_for_head(context, volume, "stop the update")
 
 
 JOB_TYPES = dict.fromkeys(JOB_KINDS.values(), JobType(_backup_progress, _cancel_backup)) | {

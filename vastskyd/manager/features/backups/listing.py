@@ -2,7 +2,12 @@
 
 from collections.abc import Callable
 
-from vastskyd.manager.features.backups.state import find_target, results_of, usable_heads
+from vastskyd.manager.features.backups.state import (
+    find_target,
+    results_of,
+    selected_volume,
+    usable_heads,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.paging import check_limit
 from vastskyd.model.api.requests import ListBackups
@@ -55,8 +60,12 @@ def _work(context: PlanningContext, request: ListBackups) -> Work:
     if len(request.after) > _TOKEN_LENGTH_MAX:
         raise InvalidError("the page token is too long", hint="pass the previous answer's `next`")
     target = find_target(context, request.target)
-    known = context.records.volume_named(request.volume)  # it may have been renamed
-    volume = None if known is None else BackedUpVolume(id=known.id, name=known.name, size_bytes=0)
+    known = selected_volume(context, request.volume)  # it may have been renamed
+    volume = (
+        None
+        if known is None
+        else BackedUpVolume(id=known.repository, name=known.name, size_bytes=0)
+    )
     return Work(
         operation=Operation.LIST,
         target=target.name,
@@ -82,4 +91,5 @@ def _view(context: PlanningContext, target: str, backup: FoundBackup) -> VolumeB
         made_s=backup.made_s,
         scheduled=backup.scheduled,
         verified_s=verified_s if verified_s >= backup.made_s else 0.0,
+        suspect=backup.made_s < plan.suspect_s,
     )

@@ -6,7 +6,7 @@ complete, the volume appears as `creating`, commands refuse it, and its device h
 
 import msgspec
 
-from vastskyd.manager.features.backups.standbys import adopt_working_copy
+from vastskyd.manager.features.backups.standbys import adopt_working_copy, search_again
 from vastskyd.manager.features.backups.state import update_of, usable_heads
 from vastskyd.manager.rules.attachment.attach import begin_detach, fence_dead_head
 from vastskyd.manager.rules.deletion import drop_volume
@@ -213,6 +213,9 @@ def _release(context: PlanningContext, volume: Volume, task: BackupTask) -> None
         adopt_working_copy(context, volume, original.size_bytes)
     message = f"volume {volume.name} is {task.outcome}"
     context.event(Severity.INFO, "volume-restored", volume.id, message)
+    if task.again:
+        search_again(context, task)
+        return
     had_parity = original is not None and any(
         each == original.layout and traits.parity_legs for each, traits in LAYOUTS.items()
     )

@@ -13,7 +13,13 @@ from vastskyd.manager.features.backups.findings import (
     record_contents,
 )
 from vastskyd.manager.features.backups.restores import create_restored_volume
-from vastskyd.manager.features.backups.standbys import queue_update, record_attempt, with_origin
+from vastskyd.manager.features.backups.standbys import (
+    queue_update,
+    record_attempt,
+    refuse_promotion,
+    search_again,
+    with_origin,
+)
 from vastskyd.manager.features.backups.state import (
     change_results,
     names_of,
@@ -21,10 +27,12 @@ from vastskyd.manager.features.backups.state import (
     plan_of,
     put_plan,
     results_of,
+    run_status,
     start_task,
 )
 from vastskyd.manager.features.backups.times import DAY_S, next_time_s
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.identities import owner_of
 from vastskyd.manager.state.support import unsupported
 from vastskyd.model.cluster.backups import (
     NAMES_MAX,
@@ -33,10 +41,12 @@ from vastskyd.model.cluster.backups import (
     BackupTask,
     Operation,
     Work,
+    ambiguous,
 )
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import (
     CancelledError,
+    ConflictError,
     DamagedError,
     FailedError,
     VastskyError,
@@ -79,6 +89,9 @@ def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -
     if work.update and volume:  # what looks like damage may be the other cluster's retention
         why = "" if isinstance(error, CancelledError) else error.message[:ERROR_LENGTH_MAX]
         record_attempt(context, volume, why)
+        status = run_status(context, task)
+        if not (work.operation is Operation.FIND and status and status.error_code):
+            refuse_promotion(context, task, error)
     elif isinstance(error, CancelledError):
         if plan is not None and work.keep is not None:
             put_plan(context, task.volume, _with_next_time(context, plan))
@@ -111,7 +124,7 @@ def record_failure(
     context: PlanningContext, volume: Volume, target: str, error: VastskyError
 ) -> None:
     """Stores why a backup has failed. Retries that fail for the same reason write no event."""
-    plan = results_of(context, volume.id, target)
+    plan = results_of(context, volume.repository, target)
     why = "; ".join(filter(None, (error.message, error.hint)))[:ERROR_LENGTH_MAX]
     failed = msgspec.structs.replace(
         plan, failures=plan.failures + 1, failed_s=context.wall_s, error=why
@@ -173,7 +186,7 @@ def _opened(context: PlanningContext, task: BackupTask, status: RunStatus) -> No
 
 def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     work, backup = task.work, _the_backup(status)
-    plan = results_of(context, task.volume, work.target)
+    plan = results_of(context, work.repository, work.target)
     former = (name for name in names_of(plan) if name != backup.volume)
     is_maintenance_due = _is_maintenance_due(context, plan, work)
     plan = msgspec.structs.replace(
@@ -185,6 +198,7 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
         full_s=context.wall_s if task.full else plan.full_s,
         last_backup=backup.name,
         last_success_s=work.made_s,
+        suspect_s=max(plan.suspect_s, work.suspect_s),
         added_bytes=backup.added_bytes,
         failures=0,
         failed_s=0.0,
@@ -204,7 +218,7 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
             operation=Operation.MAINTAIN,
             target=work.target,
             access=work.access,
-            selector=task.volume,
+            selector=work.repository,
             part=plan.checks % CHECK_PARTS + 1,
             parts=CHECK_PARTS,
         )
@@ -223,26 +237,55 @@ def _found(context: PlanningContext, task: BackupTask, status: RunStatus) -> Non
     backup, target = _the_backup(status), task.work.target
     if not names_of(results_of(context, backup.volume_id, target)):
         change_results(context, backup.volume_id, target, names=(backup.volume,))
-    if not task.work.update:
+    if task.work.update:
+        _found_update(context, task, backup, status.rivals)
+    elif foreign := [each for each in status.rivals if not owner_of(context.records, each)]:
+        raise ambiguous(task.work.name, [f"{backup.volume_id} (this cluster's)", *foreign])
+    else:
         create_restored_volume(context, task, backup, status.volume)
-    elif backup.id != task.work.applied:
-        queue_update(context, task, backup)
+
+
+def _found_update(
+    context: PlanningContext, task: BackupTask, backup: FoundBackup, successors: tuple[str, ...]
+) -> None:
+    """Applies the original's last backup even if the update then fails because of a successor."""
+    if backup.id != task.work.applied:
+        again = task.again or bool(successors)
+        queue_update(context, msgspec.structs.replace(task, again=again), backup)
+    elif task.again:
+        search_again(context, task)
+    elif successors:
+        raise ConflictError(
+            f"since backup {backup.name}, volume {successors[-1]} has taken its original's name",
+            hint=f"to follow that one: `vastskyctl backup restore {successors[-1]} NEW --standby`",
+        )
     else:
         record_attempt(context, volume := context.records.volumes[task.volume])
         end_task(context, task, f"volume {volume.name} equals the latest backup, {backup.name}")
+
+
+def _suspicion(context: PlanningContext, target: str, backups: tuple[FoundBackup, ...]) -> str:
+    """Returns a remark about those backups that may have been read from a corrupt leg."""
+    names = [
+        b.name for b in backups if b.made_s < results_of(context, b.volume_id, target).suspect_s
+    ]
+    why = "a scrub or comparison has found differences since"
+    return f"; {', '.join(names)} on {target} may have wrong data: {why}" if names else ""
 
 
 def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     """Records the outcome. The job ends when the volume is detached (restores.py)."""
     backup, volume = _the_backup(status), context.records.volumes[task.volume]
     outcome = f"restored from backup {backup.name} on {task.work.target}"
-    original = context.records.volumes.get(VolumeId(backup.volume_id))
+    original = owner_of(context.records, backup.volume_id)
     if task.origin or task.work.update:
         volume = with_origin(volume, backup=backup.name, backup_id=backup.id, made_s=backup.made_s)
         task = msgspec.structs.replace(task, origin=volume.origin)
         outcome = f"a standby of backup {backup.name}; {format_size(status.done_bytes)} copied"
     elif original is not None and any(plan.schedule for plan in original.backups):
-        outcome += f"; it does not inherit the backup schedule of {original.name}"
+        outcome += f"; it does not inherit the backup schedule of {original.name} without"
+        outcome += f" `vastskyctl volume replace {original.name} {volume.name}`"
+    outcome += _suspicion(context, task.work.target, status.backups)
     context.records.put(msgspec.structs.replace(task, head=None, run=None, outcome=outcome))
 
 
@@ -262,6 +305,7 @@ def _verified(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
         if not status.compared:
             raise unsupported(Capability.BACKUP_COMPARISON, filter(None, [task.head]))
         note += f"; {status.compared} on {task.work.target} matches its snapshot"
+    note += _suspicion(context, task.work.target, status.backups)
     for target in _later_targets(context, task)[:1]:
         release_source(context, task)
         context.clear_job_timers(task.id)
@@ -295,9 +339,10 @@ def _repaired(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
 
 def _deleted(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     backup = _the_backup(status)
-    owner = msgspec.structs.replace(task, volume=VolumeId(backup.volume_id))
-    plan = results_of(context, owner.volume, task.work.target)
-    change = partial(change_results, context, owner.volume, plan.target)
+    volume = owner_of(context.records, backup.volume_id)
+    owner = msgspec.structs.replace(task, volume=volume.id if volume else VolumeId(""))
+    plan = results_of(context, backup.volume_id, task.work.target)
+    change = partial(change_results, context, backup.volume_id, plan.target)
     if plan.mismatched == backup.name:
         change(mismatch="", mismatched="")
     if plan.last_backup == backup.name:

@@ -12,6 +12,7 @@ from vastskyd.manager.features.backups.times import is_ahead, is_due, next_time_
 from vastskyd.manager.features.objects.state import part_of, store_of
 from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.identities import claimants
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Operation
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
@@ -49,6 +50,7 @@ def start_due_backups(context: PlanningContext) -> None:
         has_place = part_of(volume) or started[head] < (_PER_HEAD if head else _DETACHED_MAX)
         if (
             has_place
+            and claimants(context.records, volume.repository) == [volume]
             and not _awaits_index(context, volume, target)
             and _is_readable(context, volume, head)
             and backup_in_progress(context, volume_id, target) is None

@@ -68,6 +68,7 @@ def start_backup(
             thin=is_thin(volume),
             **values_of(volume, BACKED_UP),
         ),
+        identity=volume.identity,
         device=pool.last,
         label=datetime.fromtimestamp(context.wall_s, UTC).strftime("%Y%m%d-%H%M%S"),
         made_s=context.wall_s,

@@ -20,7 +20,7 @@ from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.pools import StepKind
 from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.errors import NotFoundError
+from vastskyd.model.errors import NotFoundError, VastskyError, from_code
 from vastskyd.model.state.backup_state import FoundBackup
 from vastskyd.model.state.desired_state import VolumeSpec
 
@@ -46,15 +46,25 @@ def is_update_due(volume: Volume, wall_s: float) -> bool:
 def start_due_updates(context: PlanningContext) -> None:
     for volume in context.volumes():
         is_due = is_update_due(volume, context.wall_s) and not volume.restoring
-        if volume.origin and is_due and len(context.records.backup_tasks) < _TASKS_MAX:
-            try:
-                start_update(context, volume, volume.origin)
-            except NotFoundError as error:
-                record_attempt(context, volume, f"{error.message}; add {volume.origin.target}")
+        has_place = is_due and len(context.records.backup_tasks) < _TASKS_MAX
+        if volume.origin and has_place and not update_of(context, volume.id):
+            try_update(context, volume, volume.origin)
+
+
+def try_update(context: PlanningContext, volume: Volume, origin: Origin) -> None:
+    try:
+        start_update(context, volume, origin)
+    except NotFoundError as error:
+        record_attempt(context, volume, f"{error.message}; add {origin.target}")
 
 
 def start_update(context: PlanningContext, volume: Volume, origin: Origin) -> Job:
-    for job in context.running_jobs(JobKind.RESTORE, JobKind.PROMOTE, subject=volume.id):
+    """Returns a job that applies the backups that exist now."""
+    if (task := update_of(context, volume.id)) is not None:
+        has_chosen = task.run is not None or task.work.operation is Operation.RESTORE
+        context.records.put(msgspec.structs.replace(task, again=has_chosen))
+        return context.records.jobs[task.id]
+    for job in context.running_jobs(JobKind.PROMOTE, subject=volume.id):
         return job
     work = Work(
         operation=Operation.FIND,
@@ -65,6 +75,15 @@ def start_update(context: PlanningContext, volume: Volume, origin: Origin) -> Jo
         applied=origin.backup_id,
     )
     return start_task(context, work, volume.name, volume.id)
+
+
+def search_again(context: PlanningContext, task: BackupTask) -> None:
+    origin = context.records.volumes[task.volume].origin
+    assert origin is not None  # noqa: S101 - a promotion waits for the task
+    members = {"selector": origin.volume_id, "applied": origin.backup_id, "volume": None}
+    work = msgspec.structs.replace(task.work, operation=Operation.FIND, **members)
+    context.clear_job_timers(task.id)
+    context.records.put(BackupTask(id=task.id, number=task.number, work=work, volume=task.volume))
 
 
 def record_attempt(context: PlanningContext, volume: Volume, error: str = "") -> None:
@@ -121,12 +140,24 @@ def adopt_working_copy(context: PlanningContext, volume: Volume, size_bytes: int
         begin_growth(context, volume, size_bytes)
 
 
+def refuse_promotion(context: PlanningContext, task: BackupTask, error: VastskyError) -> None:
+    """Fails a promotion that waits for this failed update."""
+    label = task.work.selector.partition("@")[2]
+    what = f"its update to the backup of {label}" if label else "its update"
+    for job in context.running_jobs(JobKind.PROMOTE, subject=task.volume):
+        message = f"volume {job.about} is not promoted, because {what} failed: {error.message}"
+        hint = f"to accept its current data: `vastskyctl volume promote {job.about} --no-update`"
+        context.fail_job(job, from_code(error.code, message, hint))
+
+
 def follow_promotion(context: PlanningContext, job: Job) -> None:
     volume = context.job_volume(job)
     if volume.origin and not volume.restoring and not update_of(context, volume.id):
         context.records.put(msgspec.structs.replace(volume, origin=None))
         contents = f"equals backup {volume.origin.backup}" if volume.origin.backup else ""
         message = f"volume {volume.name} is promoted, and {contents or 'may be incomplete'}"
+        if contents and volume.origin.error:
+            message += f"; a newer backup may exist, but it was not updated: {volume.origin.error}"
         context.event(Severity.INFO, "volume-promoted", volume.id, message)
         context.end_job(job, message)
 

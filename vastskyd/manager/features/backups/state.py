@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.features.objects.state import store_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.identities import owner_of
 from vastskyd.model.cluster.backups import (
     REPOSITORIES_MAX,
     BackupPlan,
@@ -45,7 +46,7 @@ def put_plan(context: PlanningContext, volume_id: VolumeId, plan: BackupPlan) ->
     plans = [each for each in volume.backups if each.target != plan.target]
     if plan != BackupPlan(target=plan.target):
         plans = sorted((*plans, plan), key=lambda each: each.target)
-        retain(context, volume_id, BackupPlan(target=plan.target))
+        retain(context, volume.repository, BackupPlan(target=plan.target))
     context.records.put(msgspec.structs.replace(volume, backups=tuple(plans)))
 
 
@@ -65,7 +66,7 @@ def retain(context: PlanningContext, volume: VolumeId, plan: BackupPlan) -> None
             target=plan.target, names=names, last_backup=plan.last_backup,
             last_success_s=plan.last_success_s, verified_s=plan.verified_s,
             damage=plan.damage[:_RETAINED_TEXT_MAX], mismatch=plan.mismatch,
-            mismatched=plan.mismatched,
+            mismatched=plan.mismatched, suspect_s=plan.suspect_s,
         )  # fmt: skip
         retained.append(RetainedBackups(volume=volume, results=results))
     if len(retained) > REPOSITORIES_MAX:
@@ -75,17 +76,24 @@ def retain(context: PlanningContext, volume: VolumeId, plan: BackupPlan) -> None
 
 def retain_plans(context: PlanningContext, volume: Volume) -> None:
     for plan in volume.backups:
-        retain(context, volume.id, plan)
+        retain(context, volume.repository, plan)
 
 
-def results_of(context: PlanningContext, volume_id: str, target: str) -> BackupPlan:
-    """Returns the volume's plan, or the results that the target retains, or an empty plan."""
-    volume = context.records.volumes.get(VolumeId(volume_id))
+def results_of(context: PlanningContext, repository: str, target: str) -> BackupPlan:
+    """Returns the plan of the repository's volume, or the results that the target retains, or an
+    empty plan."""
+    volume = owner_of(context.records, repository)
     if volume is not None and (plan := plan_of(volume, target)) is not None:
         return plan
     known = context.records.backup_targets.get(target)
-    found = (e.results for e in (known.retained if known else ()) if e.volume == volume_id)
+    found = (e.results for e in (known.retained if known else ()) if e.volume == repository)
     return next(found, BackupPlan(target=target))
+
+
+def selected_volume(context: PlanningContext, selector: str) -> Volume | None:
+    """Returns the cluster's volume that VOLUME[@TIME] names, by its identity, id or name."""
+    text = selector.partition("@")[0]
+    return owner_of(context.records, text) or context.records.find_volume(text)
 
 
 def index_plan(context: PlanningContext, volume: Volume, target: str) -> BackupPlan:
@@ -96,17 +104,19 @@ def index_plan(context: PlanningContext, volume: Volume, target: str) -> BackupP
 
 
 def change_results(
-    context: PlanningContext, volume_id: str, target: str, **members: object
+    context: PlanningContext, repository: str, target: str, **members: object
 ) -> None:
-    results = msgspec.structs.replace(results_of(context, volume_id, target), **members)
-    volume = context.records.volumes.get(VolumeId(volume_id))
-    has_plan = volume is not None and plan_of(volume, target) is not None
-    (put_plan if has_plan else retain)(context, VolumeId(volume_id), results)
+    results = msgspec.structs.replace(results_of(context, repository, target), **members)
+    volume = owner_of(context.records, repository)
+    if volume is not None and plan_of(volume, target) is not None:
+        put_plan(context, volume.id, results)
+    else:
+        retain(context, VolumeId(repository), results)
 
 
 def all_results(context: PlanningContext) -> Iterator[tuple[VolumeId, BackupPlan]]:
     for volume in volumes_with_plans(context):
-        yield from ((volume.id, plan) for plan in volume.backups)
+        yield from ((volume.repository, plan) for plan in volume.backups)
     for target in context.records.backup_targets.values():
         yield from ((each.volume, each.results) for each in target.retained)
 
@@ -155,9 +165,10 @@ def backup_in_progress(
 
 
 def repository_of(context: PlanningContext, task: BackupTask) -> tuple[str, str]:
-    """Returns the target and the volume, by id if the cluster knows it."""
-    text = task.work.selector.partition("@")[0] or task.volume
-    return task.work.target, context.records.indexes.named.get(text, text)
+    """Returns the target and the repository, by id if the cluster knows it."""
+    text = task.work.selector.partition("@")[0] or task.work.repository
+    named = context.records.volume_named(text)
+    return task.work.target, text if named is None else named.repository
 
 
 def may_share_repository(context: PlanningContext, one: BackupTask, other: BackupTask) -> bool:
@@ -179,7 +190,8 @@ def _selects(context: PlanningContext, task: BackupTask, volume: str) -> bool:
     """Returns whether the task uses the volume's repository because of a former name."""
     name = task.work.selector.partition("@")[0]
     return bool(name) and (
-        volume == task.volume or name in names_of(results_of(context, volume, task.work.target))
+        volume == task.work.repository
+        or name in names_of(results_of(context, volume, task.work.target))
     )
 
 

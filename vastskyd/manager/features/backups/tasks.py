@@ -161,7 +161,7 @@ def _assign(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
         return
     size_bytes = work.volume.size_bytes
     if work.compare:  # a backup may have replaced the base while the task was queued
-        plan = results_of(context, volume.id, work.target)
+        plan = results_of(context, volume.repository, work.target)
         if not plan.base:
             fail_task(context, task, no_base(volume, work.target))
             return
@@ -215,7 +215,8 @@ def _has_target_moved(context: PlanningContext, task: BackupTask) -> bool:
 def awaits_hosts(context: PlanningContext, task: BackupTask) -> bool:
     """Returns whether a restore should not place its volume yet. Without the hosts that are
     reconnecting, it could lack space, or lose its parity or its thin pool."""
-    return task.work.operation is Operation.FIND and awaits_storage_host(context)
+    is_first = task.work.operation is Operation.FIND and not task.work.update
+    return is_first and awaits_storage_host(context)
 
 
 def _await_shutdown(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
@@ -309,6 +310,11 @@ def _start_run(context: PlanningContext, task: BackupTask, head: NodeId) -> None
         return
     if volume is not None and work.operation is Operation.BACK_UP:
         task, work = _prepare_backup(context, task, volume)
+    elif volume is not None and volume.pool is not None and work.update:
+        work = msgspec.structs.replace(work, device=volume.pool.backups[-1])  # for its mappings
+    elif work.operation is Operation.VERIFY:
+        suspect_s = results_of(context, work.repository, work.target).suspect_s
+        work = msgspec.structs.replace(work, suspect_s=suspect_s)
     target = context.records.backup_targets.get(work.target)
     if target is not None and work.operation is not Operation.OPEN:
         work = msgspec.structs.replace(work, access=target.access)  # it may have been replaced
@@ -326,7 +332,7 @@ def _prepare_backup(
     context: PlanningContext, task: BackupTask, volume: Volume
 ) -> tuple[BackupTask, Work]:
     """Selects the base and the retention of a run."""
-    plan = results_of(context, volume.id, task.work.target)
+    plan = results_of(context, volume.repository, task.work.target)
     is_full = task.full or not is_incremental(volume, plan, context.wall_s)
     if not task.runs:  # a later run may only find what this one has stored
         task = msgspec.structs.replace(task, full=is_full, legs=legs_mark(volume.segments))
@@ -351,7 +357,7 @@ def _retention(context: PlanningContext, task: BackupTask, volume: Volume) -> Ke
         target, source = repository_of(context, other)
         # Before the backup is found, its name may be any former name of the volume.
         may_need = (other.work.operation is Operation.FIND and not other.work.update) or (
-            other.work.operation is Operation.RESTORE and source == volume.id
+            other.work.operation is Operation.RESTORE and source == volume.repository
         )
         if may_need and target == plan.target:
             return Keep()

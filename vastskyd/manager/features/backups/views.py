@@ -17,6 +17,7 @@ from vastskyd.manager.features.backups.state import (
 )
 from vastskyd.manager.features.backups.times import is_late, is_outdated, next_attempt_s, weekday_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.identities import owner_of
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListBackupTargets
 from vastskyd.model.api.views import (
@@ -84,7 +85,7 @@ def retained_backups(
 
 
 def _name(context: PlanningContext, volume_id: VolumeId, plan: BackupPlan) -> str:
-    volume = context.records.volumes.get(volume_id)
+    volume = owner_of(context.records, volume_id)
     return names_of(plan)[-1] if volume is None else volume.name
 
 
@@ -111,7 +112,9 @@ def with_backups(context: PlanningContext, volume: Volume, view: VolumeView) -> 
         note = (origin.error if origin else "") or "it is being restored from a backup"
         message = "; ".join(filter(None, (view.message, note)))
         view = msgspec.structs.replace(view, state=VolumeState.CREATING, message=message)
-    return msgspec.structs.replace(view, backups=backup_statuses(context, volume))
+    return msgspec.structs.replace(
+        view, identity=volume.repository, backups=backup_statuses(context, volume)
+    )
 
 
 def backup_statuses(context: PlanningContext, volume: Volume) -> tuple[BackupStatus, ...]:
@@ -155,7 +158,7 @@ def backup_problems(context: PlanningContext) -> Iterator[Problem]:
     """Yields the backups that are damaged, have failed or are late. Their volumes may be at
     rest."""
     for volume_id, plan in all_results(context):
-        volume, name = context.records.volumes.get(volume_id), _name(context, volume_id, plan)
+        volume, name = owner_of(context.records, volume_id), _name(context, volume_id, plan)
         for found in (
             *_damage(name, volume_id, plan),
             *(_problems(context, volume, plan) if volume else ()),

@@ -14,11 +14,12 @@ from vastskyd.manager.state.clones import check_copied, is_mapped, is_on_source,
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType
+from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.indexes import GROWN_POOL
 from vastskyd.manager.state.leg_status import recorded_legs
 from vastskyd.manager.state.pools import allocated, is_thin, pool_report, thin_data_bytes
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.manager.state.support import all_managers, check_cluster, hosts_without
 from vastskyd.manager.state.volumes import WAIT_HINT, check_detached
 from vastskyd.model.api.requests import CloneVolume, CompactVolume
 from vastskyd.model.api.views import VolumeView
@@ -26,7 +27,7 @@ from vastskyd.model.cluster.backups import BackupPlan
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.pools import Replacement
 from vastskyd.model.cluster.records import Segment, Volume
-from vastskyd.model.cluster.volume_settings import STORED, values_of
+from vastskyd.model.cluster.volume_settings import KEPT_BY_COMPACTION, values_of
 from vastskyd.model.errors import BusyError, CancelledError, ConflictError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.capabilities import Capability
@@ -46,9 +47,11 @@ def compact_volume(context: PlanningContext, request: CompactVolume) -> Job:
     _check_source(context, source)
     check_cluster(context, Capability.COMPACTION, also=all_managers(context))
     clone_request = CloneVolume(volume=source.id, name=_PREFIX + source.id, near=source.home or "")
-    clone = replace(add_clone(context, clone_request, sparse=True), **values_of(source, STORED))
-    replacement = Replacement(source=source.id, name=source.name)
-    context.records.put(replace(clone, replaces=replacement, cached=False, uses=()))
+    values = values_of(source, KEPT_BY_COMPACTION) | {"name": clone_request.name, "backups": ()}
+    if not hosts_without(context, Capability.IDENTITIES):
+        values["identity"] = source.repository
+    clone = replace(add_clone(context, clone_request, sparse=True), **values)
+    context.records.put(replace(clone, replaces=Replacement(source=source.id, name=source.name)))
     return context.start_job(JobKind.COMPACT, clone.id, source.name, missing_bytes(context, clone))
 
 
@@ -93,10 +96,20 @@ def replace_sources(context: PlanningContext) -> None:
         elif source.user_attachment():  # an older manager has let a store adopt it
             abandon_clone(context, clone, BusyError(f"volume {name} was attached meanwhile"))
         elif is_mapped(context, clone) and all(_is_stored(context, s) for s in clone.segments):
-            scheduled = (each for each in source.backups if each.schedule)
-            plans = (BackupPlan(target=each.target, schedule=each.schedule) for each in scheduled)
-            defer_deletion(context, source)
-            context.records.put(replace(clone, name=name, backups=tuple(plans)))
+            _succeed(context, source, replace(clone, name=name))
+
+
+def _succeed(context: PlanningContext, source: Volume, clone: Volume) -> None:
+    """Without the source's identity, the clone takes only the schedules, and no results."""
+    if clone.repository == source.repository:
+        plans = inherited_plans(source) or clone.backups
+        source = replace(source, backups=())
+    else:
+        plans = tuple(
+            BackupPlan(target=p.target, schedule=p.schedule) for p in source.backups if p.schedule
+        )
+    defer_deletion(context, source)
+    context.records.put(replace(clone, backups=plans))
 
 
 def _with_final_name(records: Transaction, clone: Volume, name: str) -> Volume:

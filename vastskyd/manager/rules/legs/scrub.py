@@ -229,7 +229,9 @@ def _follow(
         return
     status = _scrub_status(context, volume)
     if status is not None and (status.repaired_bytes or status.undecided_bytes):
-        volume = context.put_with_changed_data(volume)
+        for extension in context.extensions:
+            extension.on_corruption(context, volume)
+        volume = context.put_with_changed_data(context.records.volumes[volume.id])
     if status is not None and status.state is ScrubState.DONE:
         _record(context, volume, scrub, status)
     elif status is not None and status.state is ScrubState.FAILED:

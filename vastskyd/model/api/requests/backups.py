@@ -137,8 +137,19 @@ class RestoreBackup(JobRequest):
     seconds; 0 restores an ordinary volume."""
 
 
+class ReplaceVolume(ChangeRequest):
+    """Puts another volume, such as a restored backup, in a volume's place. Both are detached."""
+
+    volume: str
+    replacement: str
+    """The volume that takes over the name, identity, settings, services and schedules."""
+
+    def named_volumes(self) -> tuple[str, ...]:
+        return self.volume, self.replacement
+
+
 class UpdateStandby(JobRequest):
-    """Updates a standby volume to the latest backup now, or returns the running update."""
+    """Updates a standby volume to the latest backup that exists now."""
 
     volume: str
     every_s: Duration = 0.0
@@ -146,11 +157,15 @@ class UpdateStandby(JobRequest):
 
 
 class PromoteVolume(JobRequest):
-    """Turns a standby volume into an ordinary one, and discards an incomplete update."""
+    """Updates a standby volume if its target can be read, and turns it into an ordinary one."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"no_update": 4}
 
     volume: str
     force: bool = False
     """Also accept a volume whose restore was interrupted by the loss of the manager's database."""
+    no_update: bool = False
+    """Keep the backup that the volume has now, and discard a running update."""
 
 
 class DeleteBackup(JobRequest):

@@ -59,6 +59,8 @@ class BackupTargetList(Record):
 class VolumeBackup(Record):
     """A complete backup on a target."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"suspect": 4}
+
     name: str
     """The backup's name, VOLUME@TIME."""
     id: str
@@ -68,7 +70,7 @@ class VolumeBackup(Record):
     volume: str
     """The volume's name at the time of the backup."""
     volume_id: str
-    """The volume's id. VOLUME_ID@TIME names the backup even if volumes shared a name."""
+    """The volume's identity. VOLUME_ID@TIME names the backup even if volumes shared a name."""
     size_bytes: int
     """The volume's size."""
     added_bytes: int
@@ -79,6 +81,8 @@ class VolumeBackup(Record):
     """Whether a schedule created it, so that retention applies to it."""
     verified_s: PointInTime = 0.0
     """When this cluster last verified all of its data; 0 if never."""
+    suspect: bool = False
+    """Whether it may have wrong data, because a scrub or comparison has found differences since."""
 
 
 class VolumeBackupList(Record):

@@ -218,6 +218,7 @@ class VolumeView(Record):
         "origin": 3,
         "deleting": 3,
         "reclaimable_bytes": 3,
+        "identity": 4,
     }
 
     id: VolumeId
@@ -325,6 +326,8 @@ class VolumeView(Record):
     detached thin volume."""
     deleting: bool = False
     """Whether the volume was deleted, and remains only for its snapshots and clones."""
+    identity: str = ""
+    """The id under which it is backed up. Unlike `id`, it survives compaction and replacement."""
 
     def can_be_backed_up(self) -> bool:
         return not (self.origin or self.deleting)

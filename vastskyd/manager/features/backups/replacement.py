@@ -1,0 +1,52 @@
+"""Executes the request to replace a volume with another one, such as its restored backup."""
+
+from msgspec.structs import replace
+
+from vastskyd.manager.commands.settings import check_volume
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.identities import inherited_plans
+from vastskyd.manager.state.new_ids import new_volume_id
+from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached, check_name_free
+from vastskyd.model.api.requests import ReplaceVolume
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.volume_settings import BACKED_UP, KEPT_BY_REPLACEMENT, values_of
+from vastskyd.model.errors import BusyError, ConflictError, InvalidError
+from vastskyd.model.state.capabilities import Capability
+
+
+def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
+    old, new = map(context.records.volume, request.named_volumes())
+    _check(context, old, new)
+    check_name_free(context, name := f"replaced-{old.id}")
+    values = values_of(old, KEPT_BY_REPLACEMENT)
+    heir = replace(new, **values | {"identity": old.repository, "backups": inherited_plans(old)})
+    check_volume(context, heir, [each for each in values if values[each] != getattr(new, each)])
+    for extension in context.extensions:
+        extension.on_deleted(context, new)  # its own backups remain under its former identity
+    stopped = replace(old, name=name, serving=None, schedule=None, backups=())
+    context.records.put(replace(stopped, identity=new_volume_id(context)))
+    context.records.put(heir)
+    message = f"volume {new.name} has replaced volume {old.name}, which remains as {name}"
+    context.event(Severity.INFO, "volume-renamed", new.id, message)
+
+
+def _check(context: PlanningContext, old: Volume, new: Volume) -> None:
+    if old.id == new.id:
+        raise InvalidError(f"volume {old.name} cannot replace itself")
+    check_cluster(context, Capability.IDENTITIES, also=all_managers(context))
+    check_created(new)
+    for volume in (old, new):
+        check_detached(volume)
+        if any(task.volume == volume.id for task in context.records.backup_tasks.values()):
+            raise BusyError(
+                f"volume {volume.name} has a backup job", hint=f"{WAIT_HINT}, or cancel it"
+            )
+    if new.serving is not None:
+        hint = f"remove them: `vastskyctl volume serve {new.name} --stop`"
+        raise ConflictError(f"volume {new.name} has services of its own", hint=hint)
+    if values_of(old, BACKED_UP) != values_of(new, BACKED_UP):  # standby volumes cannot follow
+        raise ConflictError(
+            f"volumes {old.name} and {new.name} differ in their encryption or in --for-guest",
+            hint="rename them instead, and repeat the settings",
+        )
