@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from vastskyd.cli.main import main
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.records import Severity
+from vastskyd.model.errors import UnreachableError
 
 
 @pytest.fixture
@@ -123,10 +125,36 @@ def test_lasting_problems_are_sent_once(
     assert hook.poll(0) == ["disk"]
     problems(disk="error", full="warning", rebuild="info")
     assert [hook.poll(now_s) for now_s in (59, 60, 200)] == [[], ["full"], []]
-    problems()
-    hook.poll(210)
     problems(full="warning")
-    assert [hook.poll(now_s) for now_s in (220, 280)] == [[], ["full"]]
+    assert [hook.poll(now_s) for now_s in (259, 260, 400)] == [[], ["disk-resolved"], []]
+    problems()
+    assert hook.poll(410) == []
+    problems(disk="error", full="warning")
+    assert [hook.poll(now_s) for now_s in (420, 480)] == [[], ["disk"]]
+
+
+def test_a_short_outage_gets_an_all_clear(cluster: FakeCluster, hook: Hook) -> None:
+    hook.poll()
+    cluster.events = [event(1000, "node-unreachable"), event(1001, "leg-lost")]
+    assert hook.poll(10) == ["node-unreachable", "leg-lost"]
+    assert hook.poll(70) == ["node-unreachable-resolved"]
+    sent = json.loads(hook.program.with_suffix(".json").read_text())
+    assert (sent["severity"], sent["message"]) == ("info", "resolved: 'é")
+
+
+def test_no_all_clear_while_problems_may_be_hidden(
+    cluster: FakeCluster, hook: Hook, problems: Callable[..., None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    problems(full="warning")
+    assert [hook.poll(now_s) for now_s in (0, 60)] == [[], ["full"]]
+    for now_s in (100, 200):
+        problems(**{f"worse-{now_s}-{number}": "error" for number in range(20)})
+        assert hook.poll(now_s) == []
+    with monkeypatch.context() as patch:
+        patch.setattr(Client, "ask", Mock(side_effect=UnreachableError("no manager")))
+        assert [hook.poll(now_s) for now_s in (300, 400)] == [[], ["cluster-unreachable"]]
+    problems(full="warning")
+    assert [hook.poll(now_s) for now_s in (410, 470)] == [[], ["cluster-unreachable-resolved"]]
 
 
 def test_a_stopped_vastskyd_is_reported(hook: Hook) -> None:

@@ -1,8 +1,9 @@
-"""Runs the administrator's program for new events and lasting problems (`events --exec`)."""
+"""Runs the administrator's program for events, lasting problems and their end (`events --exec`)."""
 
 import os
 import subprocess
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -19,6 +20,8 @@ POLL_S = 10.0
 LASTING_S = 60.0
 PROGRAM_LIMIT_S = 60.0
 ATTEMPT_DELAYS_S = (0.0, 10.0, 60.0, 300.0)
+# These events begin the problem of the same kind, which may end before the next poll.
+_BEGINNINGS = ("node-unreachable", "disk-missing", "disk-slow")
 
 _Cursor = tuple[int, float]
 """An event's number and time. Numbers are reused after the database was restored or rebuilt."""
@@ -28,9 +31,15 @@ class Notifier:
     def __init__(self, program: Path, wanted: requests.ListEvents, file: Path | None) -> None:
         self._program, self._wanted, self._file = program.absolute(), wanted, file
         self._cursor: _Cursor | None = None
-        # Both are keyed by kind and subject.
+        # All are keyed by kind and subject. `_open` has the messages of the problems that were
+        # sent, and when each was last seen.
         self._since_s: dict[tuple[str, str], float] = {}
         self._reported: set[tuple[str, str]] = set()
+        self._open: dict[tuple[str, str], tuple[str, float]] = {}
+        with suppress(OSError), program.open("rb") as script:
+            if (first := script.readline(256)).startswith(b"#!") and first.endswith(b"\r\n"):
+                hint = f"convert it: `sed -i 's/\\r$//' {program}`"
+                raise InvalidError(f"{program} has Windows line endings", hint=hint)
         try:
             if file is not None and file.exists() and (content := file.read_bytes()):
                 self._cursor = msgspec.json.decode(content, type=_Cursor)
@@ -45,22 +54,34 @@ class Notifier:
                 time.sleep(POLL_S)
 
     def poll(self, client: Client, now_s: float) -> None:
+        is_complete = False
         try:
-            self._send_events(client)
+            self._send_events(client, now_s)
             found = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus).worst_problems
+            is_complete = len(found) < views.WORST_MAX or found[-1].severity is Severity.INFO
         except VastskyError as error:
             kind, message = "cluster-unreachable", f"{os.uname().nodename}: {error.message}"
             found = (views.Problem(kind=kind, severity=Severity.ERROR, message=message),)
         levels = list(Severity)[list(Severity).index(self._wanted.severity) :]
         problems = {(each.kind, each.subject): each for each in found if each.severity in levels}
         self._since_s = {key: self._since_s.get(key, now_s) for key in problems}
-        self._reported.intersection_update(problems)
+        self._reported.intersection_update(problems.keys() | self._open.keys())
         for key, problem in problems.items():
             if key not in self._reported and now_s - self._since_s[key] >= LASTING_S:
-                members = msgspec.structs.asdict(problem) | {"number": 0, "time_s": time.time()}
-                self._send(msgspec.convert(members, Event))
+                self._send(_event(problem.severity, *key, problem.message))
+            if key in self._reported:
+                self._open[key] = self._open.get(key, (problem.message,))[0], now_s
+        for (kind, subject), (message, seen_s) in list(self._open.items()):
+            is_grouped = kind == "volume-degraded" and any(each.volumes for each in found)
+            if is_grouped or not (is_complete or kind == "cluster-unreachable"):
+                self._open[kind, subject] = message, now_s
+            elif now_s - seen_s >= LASTING_S:
+                del self._open[kind, subject]
+                self._reported.remove((kind, subject))
+                resolved = f"{kind}-resolved", subject, f"resolved: {message}"
+                self._send(_event(Severity.INFO, *resolved))
 
-    def _send_events(self, client: Client) -> None:
+    def _send_events(self, client: Client, now_s: float) -> None:
         last = client.ask(msgspec.structs.replace(self._wanted, limit=1), views.EventList).events
         newest = (last[0].number, last[0].time_s) if last else (0, 0.0)
         if self._cursor is None:
@@ -73,6 +94,8 @@ class Notifier:
                 if event.number > number or (not is_same_log and event.time_s > time_s):
                     self._send(event)
                     self._advance((event.number, event.time_s))
+                    if event.kind in _BEGINNINGS:
+                        self._open[event.kind, event.subject] = event.message, now_s
 
     def _advance(self, cursor: _Cursor) -> None:
         self._cursor = cursor
@@ -84,15 +107,23 @@ class Notifier:
 
     def _send(self, event: Event) -> None:
         self._reported.add((event.kind, event.subject))
+        for delay_s in ATTEMPT_DELAYS_S:
+            time.sleep(delay_s)
+            if (status := self._run(event)) == 0:
+                return
+            say(f"{self._program} failed with status {status} for {event.kind}", err=True)
+        say(f"not delivered: {event.message}", err=True)
+
+    def _run(self, event: Event) -> int:
         members = msgspec.structs.asdict(event).items()
         variables = os.environ | {f"VASTSKY_{key.upper()}": cell(str(v)) for key, v in members}
         # timeout(1) also kills the program's children.
         argv = ("timeout", "--verbose", "--kill-after=5", str(PROGRAM_LIMIT_S), self._program)
         line = msgspec.json.encode(event) + b"\n"
-        for delay_s in ATTEMPT_DELAYS_S:
-            time.sleep(delay_s)
-            status = subprocess.run(argv, input=line, env=variables, check=False).returncode
-            if status == 0:
-                return
-            say(f"{self._program} failed with status {status} for {event.kind}", err=True)
-        say(f"not delivered: {event.message}", err=True)
+        return subprocess.run(argv, input=line, env=variables, check=False).returncode
+
+
+def _event(severity: Severity, kind: str, subject: str, message: str) -> Event:
+    return Event(
+        number=0, time_s=time.time(), severity=severity, kind=kind, subject=subject, message=message
+    )

@@ -16,6 +16,8 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.record import PointInTime, Record
 
+WORST_MAX = 20
+
 
 class SubjectType(StrEnum):
     CLUSTER = "cluster"
