@@ -62,7 +62,7 @@ async def test_session_connects_once_the_peer_is_up(lab: Lab) -> None:
     assert len(lab.log.events("unreachable")) == 1
 
 
-async def test_a_newer_session_replaces_the_older(lab: Lab) -> None:
+async def test_a_newer_session_replaces_a_silent_one(lab: Lab) -> None:
     manager = await lab.node(M1)
     older = await lab.greeted(manager)
     newer = await lab.raw(manager, directory=lab.enrol(S1))
@@ -73,6 +73,32 @@ async def test_a_newer_session_replaces_the_older(lab: Lab) -> None:
     peer = manager.hub.peer(S1)
     assert peer is not None
     assert peer.boot_id == "second"
+
+
+@pytest.mark.parametrize("boot_id", ["boot-s1", "another"])
+async def test_a_second_machine_does_not_displace_a_working_session(
+    lab: Lab, boot_id: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    manager, _ = await lab.pair(limits=quick(heartbeat_s=1.0, dead_after_s=BOUND_S))
+    clone = await lab.raw(manager, directory=lab.enrol(S1))
+    code, message, _ = (await clone.ask("hello", hello(S1, boot_id=boot_id)))[2]
+    assert (code, message) == ("Denied", f"another machine, at {HOST}, is connected as node s1")
+    assert manager.changes == [(S1, True)]
+    assert manager.hub.duplicates() == {S1: (HOST, HOST)}
+    monkeypatch.setattr("vastskyd.peers.hub._DUPLICATE_S", 0.0)
+    assert not manager.hub.duplicates()
+
+
+async def test_a_rebooted_host_does_not_wait_for_its_old_session(lab: Lab) -> None:
+    patient = quick(heartbeat_s=2 * BOUND_S, hello_s=4 * BOUND_S, dead_after_s=4 * BOUND_S)
+    manager = await lab.node(M1, limits=patient)
+    older = await lab.greeted(manager)
+    newer = await lab.raw(manager, directory=lab.enrol(S1))
+    greeting = asyncio.create_task(newer.ask("hello", hello(S1, boot_id="second")))
+    assert (await older.receive())[2] == "ping"
+    await older.close()  # the new kernel resets the connection
+    assert (await greeting)[2] is None
+    assert not manager.hub.duplicates()
 
 
 async def test_two_nodes_that_dial_each_other_end_with_one_session(lab: Lab) -> None:

@@ -45,14 +45,15 @@ Met = Callable[[ShownCertificate], None]
 class AcceptorOptions(msgspec.Struct, frozen=True):
     """`tls` returns the current TLS contexts. `admit` returns whether an authenticated node is
     still a member. `adopt` takes over a stream after its hello. `met` receives the certificate of
-    each connecting member, and raises DeniedError to reject it. `on_join` is set only on the
-    manager."""
+    each connecting member and `check` its hello; both raise DeniedError to reject it. `on_join` is
+    set only on the manager."""
 
     me: Identity
     limits: WireLimits
     log: RateLimitedLog
     tls: Callable[[], NodeTls]
     admit: Callable[[NodeId], bool]
+    check: Callable[[Peer], Awaitable[None]]
     adopt: Callable[[FrameStream, Peer], object]
     on_join: OnJoin | None
     met: Met = lambda _: None
@@ -158,6 +159,7 @@ class Acceptor:
                     self._options.me,
                     certified,
                     partial(self._admit, certificate),
+                    self._options.check,
                     self._limits,
                 )
         except TimeoutError as error:

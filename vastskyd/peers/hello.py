@@ -1,7 +1,7 @@
 """The hello handshake: both sides identify themselves and agree on a protocol version."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 import msgspec
 
@@ -45,6 +45,7 @@ class Peer(msgspec.Struct, frozen=True):
     address: str
     level: int = OLDEST
     purpose: Purpose = Purpose.SESSION
+    is_client: bool = False
 
 
 async def greet(
@@ -97,12 +98,17 @@ async def welcome(
     me: Identity,
     certified: NodeId,
     admit: Callable[[NodeId], bool],
+    check: Callable[[Peer], Awaitable[None]],
     limits: WireLimits,
 ) -> tuple[Peer, Purpose]:
     """Performs the server side of the handshake, given the connection's first request. If the peer
     is rejected, the error is sent to it and raised here."""
     try:
         hello, version = _accept_hello(request, me, certified, admit)
+        peer = Peer(
+            hello.node, hello.boot_id, version, stream.address, hello.level, hello.purpose, True
+        )
+        await check(peer)
     except VastskyError as error:
         await stream.send(encode_error(request.id, error, limits.frame_bytes))
         raise
@@ -111,7 +117,6 @@ async def welcome(
     )
     await stream.send(encode_result(request.id, answer, limits.frame_bytes))
     stream.trust()
-    peer = Peer(hello.node, hello.boot_id, version, stream.address, hello.level, hello.purpose)
     return peer, hello.purpose
 
 

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -18,6 +18,7 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.levels import OLDEST
+from vastskyd.model.protocol.peer_requests import Ping
 from vastskyd.model.record import Record
 from vastskyd.peers.acceptor import Acceptor, AcceptorOptions, Met, OnJoin
 from vastskyd.peers.dialer import backoff_s, first_stream
@@ -31,6 +32,9 @@ from vastskyd.peers.tls import NodeTls
 from vastskyd.ports.peers import Handler
 
 Changed = Callable[[NodeId, bool], None]
+
+# A refused host tries again within `reconnect_max_s`.
+_DUPLICATE_S = 30.0
 
 
 class _PermanentSession(msgspec.Struct, frozen=True):
@@ -76,6 +80,7 @@ class PeerHub:
                 log=self._log,
                 tls=lambda: self._tls,
                 admit=options.admit,
+                check=self._refuse_duplicate,
                 adopt=self._adopt,
                 on_join=options.on_join,
                 met=options.met,
@@ -87,6 +92,7 @@ class PeerHub:
         self._calls: set[Session] = set()
         self._ending: set[Session] = set()
         self._refusals: dict[NodeId, DeniedError] = {}
+        self._duplicates: dict[NodeId, tuple[tuple[str, str], float]] = {}
         self._kept: dict[NodeId, _PermanentSession] = {}
         self._cancelled: set[asyncio.Task[None]] = set()
 
@@ -124,6 +130,10 @@ class PeerHub:
 
     def connected(self) -> frozenset[NodeId]:
         return frozenset(self._sessions)
+
+    def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
+        since_s = asyncio.get_running_loop().time() - _DUPLICATE_S
+        return {node: both for node, (both, at_s) in self._duplicates.items() if at_s > since_s}
 
     def listen(self, handler: Handler, changed: Changed) -> None:
         self._handler = handler
@@ -286,9 +296,27 @@ class PeerHub:
 
     # --- start and end of sessions ---
 
+    async def _refuse_duplicate(self, peer: Peer) -> None:
+        """Raises DeniedError if another machine still answers in the node's session. A host that
+        has rebooted resets that connection at once."""
+        older = self._sessions.get(peer.node)
+        if older is None or peer.purpose is not Purpose.SESSION:
+            return
+        if not older.peer.is_client and older.peer.boot_id == peer.boot_id:
+            return  # both sides have dialed at the same time
+        try:
+            await older.call(Ping(), min(self._limits.heartbeat_s, self._limits.hello_s / 2))
+        except VastskyError:
+            return
+        both = older.peer.address, peer.address
+        self._duplicates[peer.node] = both, asyncio.get_running_loop().time()
+        raise DeniedError(
+            f"another machine, at {older.peer.address}, is connected as node {peer.node}",
+            hint="if this one is a copy of it, stop vastskyd and delete /var/lib/vastsky here",
+        )
+
     def _adopt(self, stream: FrameStream, peer: Peer) -> Session:
-        """Starts a session, and closes an older one with the same node: the node would not have
-        reconnected if that one still worked."""
+        """Starts a session, and closes an older one with the same node."""
         if peer.purpose is Purpose.CALL:
             return self._serve_call(stream, peer)
         older = self._sessions.get(peer.node)
