@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 
 from tests.sim.cluster import SimCluster, data_grain, extents_on
+from tests.sim.health import faults
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.disks import DiskState, ExtentState
 from vastskyd.model.cluster.jobs import JobState
@@ -158,10 +159,8 @@ class Watch:
             if disk.state is not DiskState.ONLINE:
                 return f"disk {disk.serial} is {disk.state}: {disk.reason}"
         status = await self._cluster.status()
-        if status.health != "ok":
-            apart = [said for said in status.problems if "of its" not in said]
-            if apart:
-                return f"status is {status.health}: {'; '.join(apart)}"
+        if found := [each.message for each in faults(status) if each.kind != "copies-together"]:
+            return f"status is {status.health}: {'; '.join(found)}"
         return self.legs_differ()
 
     def _left_behind(self) -> str:

@@ -13,6 +13,7 @@ from tests.sim.cluster import (
     extents_on,
 )
 from tests.sim.fixtures.volumes import attached, simulate
+from tests.sim.health import faults
 from tests.tiers import long_except
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests, views
@@ -26,7 +27,7 @@ DISK = "s1:/dev/disk/by-id/s1-0"
 
 
 async def is_ok(cluster: SimCluster) -> bool:
-    return (await cluster.status()).health == "ok"
+    return not faults(await cluster.status())
 
 
 async def remove(cluster: SimCluster, name: str) -> None:

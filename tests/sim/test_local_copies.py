@@ -15,6 +15,7 @@ from tests.sim.fixtures.rebalancing import (
     used_volume,
 )
 from tests.sim.full_pass import compared
+from tests.sim.health import faults
 from tests.sim.moves import add_disk, all_extents, legs_by_disk, redundancy_kept
 from tests.sim.parity import fill, hosts_of
 from tests.sim.shapes import simulate
@@ -132,7 +133,7 @@ def test_lack_of_space_is_explained_and_is_no_problem() -> None:
         await asyncio.sleep(DELAY_S + 120)
         view = await cluster.volume("v")
         assert view.local_copy_note == "n3 has no suitable disk with enough free space"
-        assert (view.health, (await cluster.status()).health) == ("redundant", "ok")
+        assert (view.health, faults(await cluster.status())) == ("redundant", [])
         assert not cluster.members["n1"].manager._current._pending._not_at_rest
         await add_disk(cluster, "n3")
         await gets_copy(cluster, "n3")

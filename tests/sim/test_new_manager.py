@@ -9,6 +9,7 @@ from tests.sim import shapes
 from tests.sim.backups import BACK_UP, prepare, shown, simulate, succeeds
 from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.fixtures.hosts import still_running
+from tests.sim.health import faults
 from vastskyd.manager.commands import maintenance
 from vastskyd.manager.service import Manager
 from vastskyd.model.api import requests
@@ -62,7 +63,7 @@ async def until_resumed(cluster: SimCluster, host: str) -> None:
 
 async def is_healthy(cluster: SimCluster) -> bool:
     nodes = (await cluster.ask(requests.ListNodes())).nodes
-    return all(node.version for node in nodes) and (await cluster.status()).health == "ok"
+    return all(node.version for node in nodes) and not faults(await cluster.status())
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ import pytest
 
 from tests.sim.cluster import APART, REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.volumes import simulate
+from tests.sim.health import faults
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import ClusterStatus, Problem, SubjectType
 from vastskyd.model.cluster.records import Severity
@@ -50,7 +51,7 @@ async def counted(cluster: SimCluster, volumes: int) -> bool:
 
 
 async def is_well(cluster: SimCluster) -> bool:
-    return not await problems(cluster)
+    return not faults(await cluster.status())
 
 
 def test_unrepairable_volume_is_listed_separately() -> None:

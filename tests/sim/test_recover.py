@@ -8,6 +8,7 @@ from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, S
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import heard, lose, recover, says_so, writes_go_on
 from tests.sim.fixtures.volumes import at_the_end, attached, health, simulate, writing
+from tests.sim.health import faults
 from tests.tiers import long_except
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests
@@ -407,7 +408,7 @@ def test_a_database_that_cannot_be_read_for_a_while_needs_no_recovery() -> None:
 
 
 async def is_back(cluster: SimCluster) -> bool:
-    return (await cluster.status()).health == "ok"
+    return not faults(await cluster.status())
 
 
 def test_repeated_recovery_gives_the_same_records() -> None:

@@ -285,7 +285,7 @@ def test_adding_hosts_separates_the_copies_so_that_one_may_fail(copies: int) -> 
         await cluster.ask(requests.SetCopiesApart(copies_apart=FailureDomain.HOST))
         status = await cluster.status()
         assert status.health == "ok"
-        assert all("cluster rebalance" in note for note in status.notes)
+        assert all("rebalance" in note or "three managers" in note for note in status.notes)
         before = cluster.checker.acknowledged
         cluster.world.power_cut("n2")
         await asyncio.sleep(20)

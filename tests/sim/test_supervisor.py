@@ -60,6 +60,9 @@ class Alone:
     def connected(self) -> frozenset[NodeId]:
         return frozenset({ME})
 
+    def duplicates(self) -> dict[NodeId, tuple[str, str]]:
+        return {}
+
     async def probe(self, node: NodeId, addresses: tuple[str, ...], port: int) -> bool:
         return False
 

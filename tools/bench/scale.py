@@ -171,6 +171,9 @@ class Hosts:
     def connected(self) -> frozenset[NodeId]:
         return frozenset(self.states)
 
+    def duplicates(self) -> dict[NodeId, tuple[str, str]]:
+        return {}
+
     def listen(self, *_: object) -> None:
         pass
 

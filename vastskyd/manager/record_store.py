@@ -8,9 +8,8 @@ import logging
 
 import msgspec
 
-from vastskyd.manager.derived.problems import WORST_MAX
 from vastskyd.manager.state.cluster_state import Transaction, read
-from vastskyd.model.api.views import ClusterStatus, Problem
+from vastskyd.model.api.views import WORST_MAX, ClusterStatus, Problem
 from vastskyd.model.cluster.records import Severity
 from vastskyd.model.errors import DeviceError, NoSpaceError, UnreachableError
 from vastskyd.ports.host import Clock

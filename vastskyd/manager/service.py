@@ -365,6 +365,7 @@ class Manager:
             spaces=self._spaces,
             balancing=self._balancing,
             networks_down=self._networks.down,
+            duplicates=self._peers.duplicates(),
         )
 
     async def _commit(self, context: PlanningContext) -> None:
@@ -374,9 +375,8 @@ class Manager:
             known, self._state = self._state.events, context.records
             self._view_revision += 1
             self._pending.follow(self._state)
-            self._job_timers = {
-                k: s for k, s in self._job_timers.items() if _is_running(self._state, k[0])
-            }
+            running = {job.id for job in self._state.jobs.values() if job.state is JobState.RUNNING}
+            self._job_timers = {k: s for k, s in self._job_timers.items() if k[0] in running}
             for number in sorted(self._state.events.keys() - known.keys()):
                 log_event(self._state.events[number])
 
@@ -459,7 +459,7 @@ class Manager:
         self._desired.forget(node)
         self._due.set()
 
-    def _take_report(self, node: NodeId, request: peer_requests.SendReport) -> None:
+    def _take_report(self, node: NodeId, request: peer_requests.SendReport, at_s: float) -> None:
         node_status = self._node_status[node]
         report = request.report
         life, number = self._last_reports.get(node, ("", 0))
@@ -467,7 +467,7 @@ class Manager:
             return
         if not self._revision or report.revision < node_status.session_revision:
             return
-        after = node_status.with_report(report, self._shared)
+        after = node_status.with_report(report, self._shared).with_skew(report, at_s)
         if isinstance(request, peer_requests.PatchReport):
             if (report.life, request.base) != (life, number):
                 raise InvalidError(f"the manager lacks report {request.base} of {node}")
@@ -487,7 +487,8 @@ class Manager:
         if not self.is_member(peer):
             raise DeniedError(f"{peer} is not a node of this cluster")
         if isinstance(request, peer_requests.SendReport):
-            await self._changes.between(partial(self._take_report, peer, request))
+            now_s = self._clock.now_s()
+            await self._changes.between(partial(self._take_report, peer, request, now_s))
             return requests.Done()
         return await self.execute(request)
 
@@ -593,7 +594,3 @@ class Manager:
             async with asyncio.timeout(left_s), self._pass_done:
                 await self._pass_done.wait()
         return not self._changes.has_ended
-
-
-def _is_running(state: Transaction, job: JobId) -> bool:
-    return job in state.jobs and state.jobs[job].state is JobState.RUNNING

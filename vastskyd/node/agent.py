@@ -305,6 +305,7 @@ class NodeAgent:
             sequence=self._sequence,
             revision=revision,
             problems=problems,
+            time_s=self._clock.now_s(),
             **parts,
         )
         request = peer_requests.SendReport(report=report)

@@ -1,7 +1,7 @@
 """Assembles the services of a host that belongs to a cluster: manager, storage and head."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -112,6 +112,9 @@ class _PeersWithSelf:
 
     def connected(self) -> frozenset[NodeId]:
         return self._peers.connected() | {self._me}
+
+    def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
+        return self._peers.duplicates()
 
     def listen(self, handler: Handler, changed: Callable[[NodeId, bool], None]) -> None:
         self._peers.listen(handler, changed)

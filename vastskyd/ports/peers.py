@@ -1,6 +1,6 @@
 """Defines how a node talks to the cluster's other nodes."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Protocol
 
 from vastskyd.model.ids import NodeId
@@ -18,6 +18,10 @@ class Peers(Protocol):
 
     def connected(self) -> frozenset[NodeId]:
         """Returns the nodes that have a session."""
+
+    def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
+        """Returns the nodes that a second machine claims to be, with the addresses of the connected
+        and of the refused one."""
 
     async def probe(self, node: NodeId, addresses: tuple[str, ...], port: int) -> bool:
         """Returns whether the node answers at any of its addresses."""

@@ -7,7 +7,7 @@ checked against the types in model.protocol.peer_requests.
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import msgspec
 
@@ -97,6 +97,9 @@ class SimPeers:
     def connected(self) -> frozenset[NodeId]:
         self.door.check()
         return frozenset(self._sessions)
+
+    def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
+        return {}
 
     async def probe(self, node: NodeId, addresses: tuple[str, ...], port: int) -> bool:
         await self.door.point("peers.probe")

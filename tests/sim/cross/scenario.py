@@ -8,6 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, Grain, SimCluster, Write
+from tests.sim.health import faults
 from tests.sim.invariants import STALL_MAX_S, Invariants, managers
 from tests.sim.shapes import INSTANT, ROTATING, converged
 from vastskyd.model.api import requests
@@ -283,7 +284,7 @@ class Scenario:
                 return False
             if any(extent.state is not ExtentState.READY for extent in state.extents.values()):
                 return False
-            return (await self.cluster.status()).health == "ok"
+            return not faults(await self.cluster.status())
 
         try:
             await self.cluster.until("the cluster is healthy", SETTLE_S, is_settled)

@@ -12,6 +12,8 @@ from vastskyd.manager.derived.health import (
     lacks_rebuild_space,
     smart_warnings,
 )
+from vastskyd.manager.derived.protection import clock_skew, indispensable_for
+from vastskyd.manager.derived.space import lack_of_reserve, lack_of_space
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
@@ -25,7 +27,8 @@ from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.manager.state.services import mount_problem, service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
-from vastskyd.model.api.views import Problem, SubjectType
+from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
@@ -34,7 +37,6 @@ from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, C
 from vastskyd.model.times import format_duration
 
 UNREACHABLE_NOTICE_S = 3.0
-WORST_MAX = 20
 
 LOST_DISKS = (DiskState.FAILED, DiskState.MISSING, DiskState.UNSEEN)
 _ORDER = [Severity.ERROR, Severity.WARNING, Severity.INFO]
@@ -55,6 +57,7 @@ def find_problems(context: PlanningContext, healths: Healths) -> list[Problem]:
         found += volume_problems(context, context.records.volumes[volume_id], health, why)
     for extension in context.extensions:
         found += extension.problems(context)
+    found += _of_protection(context)
     if omitted_count := context.pending.omitted_count:
         message = f"{omitted_count} more volumes have not been checked yet"
         found.append(Problem(kind="volumes-pending", severity=Severity.INFO, message=message))
@@ -72,6 +75,23 @@ def _of_managers(context: PlanningContext) -> Iterator[Problem]:
             message += ": another failure would leave no majority"
         hint = "start it, or replace it: `vastskyctl cluster set --manager NODE`"
         yield Problem(kind="manager-away", severity=Severity.WARNING, message=message, hint=hint)
+
+
+def _of_protection(context: PlanningContext) -> Iterator[Problem]:
+    """Yields one problem for all affected volumes or hosts, since they may be many."""
+
+    def problem(
+        kind: str, message: str, hint: str, severity: Severity = Severity.WARNING
+    ) -> Problem:
+        return Problem(kind=kind, severity=severity, message=message, hint=hint)
+
+    if message := lack_of_space(context):
+        hint = "enrol disks, delete volumes, or rebalance: snapshots and rebuilds need free space"
+        yield problem("cluster-lacks-space", message, hint)
+    if message := lack_of_reserve(context):
+        yield problem("rebuild-lacks-space", message, "enrol disks elsewhere, or delete volumes")
+    if message := clock_skew(context):
+        yield problem("clock-skew", message, "synchronize all hosts: `timedatectl set-ntp true`")
 
 
 def as_sentence(problem: Problem) -> str:
@@ -145,6 +165,14 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
             " `vastskyctl cluster recover --again`",
         )
         return
+    if both := context.duplicates.get(node.id):
+        message = f" is claimed by two machines: {both[0]} is connected, and {both[1]} is refused"
+        hint = "on the copy, stop vastskyd and delete /var/lib/vastsky"
+        yield problem("node-duplicate", message, hint)
+    if needed := indispensable_for(context, node):
+        message = f" is in maintenance, but {join_names(needed)} would be unavailable without it"
+        hint = f"keep it on, or move the data: `vastskyctl node maintain {node.id} --evacuate`"
+        yield problem("node-needed", message, hint)
     away_s = context.monotonic_s - node_status.since_s
     if not node_status.online and node.maintenance is not None:
         message = f" is {maintenance_note(context, node)}"

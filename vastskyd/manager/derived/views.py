@@ -29,7 +29,8 @@ from vastskyd.manager.derived.health import (
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.placement_views import placement_notes
 from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuild_start_s, worst_of
-from vastskyd.manager.derived.space import space_notes, space_of
+from vastskyd.manager.derived.protection import blocking_manager
+from vastskyd.manager.derived.space import space_of
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_views import count_attached
 from vastskyd.manager.rules.hosts.disks import flush_notes
@@ -95,6 +96,8 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
     health = healths(context)
     problems = find_problems(context, health)
     volumes = _count_healths(context, health)
+    tolerated = cluster_tolerance(context)
+    blocking = blocking_manager(context) if tolerated else ""
     return ClusterStatus(
         cluster=cluster.id,
         name=cluster.name,
@@ -116,7 +119,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         default_cache=cluster.cache,
         default_copies=cluster.copies,
         trust_storage_hosts=not cluster.sealing_key,
-        notes=() if request.brief else (*_notes(context), *space_notes(space)),
+        notes=() if request.brief else _notes(context, blocking),
         problem_count=len(problems),
         worst_problems=worst_of(context, health, problems),
         volumes_single=state.indexes.single,
@@ -130,7 +133,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         disk_states=disks,
         volume_healths=volumes,
         volume_bytes=state.indexes.volume_bytes,
-        tolerated_failures=cluster_tolerance(context),
+        tolerated_failures=tolerated,
     )
 
 
@@ -167,8 +170,13 @@ def _count_healths(context: PlanningContext, found: Healths) -> VolumeHealths:
     return VolumeHealths(redundant=healthy - single, single=single, **counts)
 
 
-def _notes(context: PlanningContext) -> tuple[str, ...]:
+def _notes(context: PlanningContext, blocking: str) -> tuple[str, ...]:
+    managers = (
+        f"{blocking} is the only manager and stores legs, so its failure blocks writes; choose"
+        " three managers: `vastskyctl cluster set --manager NODE`"
+    )
     return (
+        *([managers] if blocking else ()),
         *version_notes(context),
         *colocation_notes(context),
         *spare_host_notes(context),

@@ -39,6 +39,8 @@ from vastskyd.model.state.reported_state import (
 from vastskyd.model.state.use_state import UseStatus
 
 _SHARED_MAX = 100_000
+# Well above the time for which a report may be in transit.
+_SKEW_MAX_S = 30.0
 
 
 # Constants, because Python 3.11 takes longer to find an enum's member than to compare with it, and
@@ -59,7 +61,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
     volumes and uses are moved from `report` to the last four fields.
 
     `connected_s` is the time of the first session. `inherited` means that the manager's host
-    monitored the node's session as a follower.
+    monitored the node's session as a follower. `skew_s` is how far its clock is ahead, if that is
+    a problem.
     """
 
     online: bool = False
@@ -68,6 +71,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     since_s: float = 0.0
     connected_s: float | None = None
     reached_by: NodeId | None = None
+    skew_s: float = 0.0
     report: NodeReportedState | None = None
     lacks: tuple[Capability, ...] = UNREPORTED
     sent_revision: int = 0
@@ -86,6 +90,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
             report=msgspec.structs.replace(
                 report,
                 sequence=0,
+                time_s=0.0,
                 storage=StorageReportedState(candidates=storage.candidates),
                 head=msgspec.structs.replace(head, volumes=(), uses=()),
             ),
@@ -100,6 +105,12 @@ class NodeStatus(msgspec.Struct, frozen=True):
             if shared is None
             else shared.of_volumes(head.volumes),
         )
+
+    def with_skew(self, report: NodeReportedState, received_s: float) -> "NodeStatus":
+        """Compares the clocks. A lower limit ends the problem, so that it does not flap."""
+        skew_s = round(report.time_s - received_s, 0) if report.time_s else 0.0
+        limit_s = _SKEW_MAX_S / 2 if self.skew_s else _SKEW_MAX_S
+        return msgspec.structs.replace(self, skew_s=skew_s if abs(skew_s) > limit_s else 0.0)
 
     def completed_from(self, base: "NodeStatus", patch: PatchReport) -> "NodeStatus":
         """Returns the status with the extents and volumes that the patch does not cover."""

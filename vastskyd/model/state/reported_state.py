@@ -372,6 +372,7 @@ class NodeReportedState(SparseRecord):
         "capabilities": 3,
         "write_back": 2,
         "first_generation": 3,
+        "time_s": 4,
     }
 
     boot_id: str
@@ -423,3 +424,5 @@ class NodeReportedState(SparseRecord):
     """Whether the node's release supports shared volumes, in all roles."""
     write_back: bool = False
     """Whether the node's release supports write-back caching."""
+    time_s: float = 0.0
+    """When the report was sent, by the node's clock."""

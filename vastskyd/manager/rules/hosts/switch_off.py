@@ -303,7 +303,7 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     ]
     if attached:
         yield f"Still attached there: {', '.join(attached)}"
-    if lost := _unavailable_without(context, node):
+    if lost := unavailable_without(context, node):
         yield f"While it is off, {_names(lost)} {'is' if len(lost) == 1 else 'are'} unavailable"
     yield from _rebuild_cost(context, node)
     cluster = context.records.the_cluster()
@@ -338,7 +338,7 @@ def _rebuild_cost(context: PlanningContext, node: Node) -> Iterator[str]:
     yield cost + (f"; until then {_names(bare)} {has} no redundancy" if bare else "")
 
 
-def _unavailable_without(context: PlanningContext, node: Node) -> set[str]:
+def unavailable_without(context: PlanningContext, node: Node) -> set[str]:
     return {
         volume.name
         for volume, segment, _ in _needed_legs(context, node)
@@ -351,17 +351,22 @@ def _blocked_without(context: PlanningContext, node: Node) -> set[str]:
     commits a smaller in-sync set."""
     blocked = set()
     for volume, segment, leg in legs_of(context, node):
-        attachment, in_sync = volume.user_attachment(), segment.in_sync()
+        attachment = volume.user_attachment()
         if attachment is None or attachment.head == node.id or leg.state not in _COMPLETE:
             continue
-        left = sum(context.node_of(extent) != node.id for extent in in_sync)
-        if (
-            left < write_quorum(len(in_sync), segment.parity)
-            or not LAYOUTS[volume.layout_of(segment)].drops_legs
-            or is_cached(volume, segment)
-        ):
+        if needs_manager(context, node, volume, segment):
             blocked.add(volume.name)
     return blocked
+
+
+def needs_manager(context: PlanningContext, node: Node, volume: Volume, segment: Segment) -> bool:
+    in_sync = segment.in_sync()
+    left = sum(context.node_of(extent) != node.id for extent in in_sync)
+    return (
+        left < write_quorum(len(in_sync), segment.parity)
+        or not LAYOUTS[volume.layout_of(segment)].drops_legs
+        or is_cached(volume, segment)
+    )
 
 
 def _names(names: Iterable[str]) -> str:

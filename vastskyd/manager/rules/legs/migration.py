@@ -126,10 +126,17 @@ def _rank(context: PlanningContext, legs: list[Leg], leg: Leg) -> tuple[int, ...
         is_evacuated,
         is_stale,
         disk is not None and disk.state is DiskState.FAILING,
+        bool(in_maintenance(context, [leg])),
         len({each.rack for each in rest}),
         home is None or context.node_of(leg.extent) != home,
         legs.index(leg),
     )
+
+
+def in_maintenance(context: PlanningContext, legs: Iterable[Leg]) -> set[str]:
+    """Returns the legs' hosts that are in maintenance."""
+    nodes, hosts = context.records.nodes, (context.node_of(leg.extent) for leg in legs)
+    return {host for host in hosts if host in nodes and nodes[host].maintenance}
 
 
 def legs_on(context: PlanningContext, disk: Disk) -> list[tuple[Volume, Segment, Leg]]:

@@ -1,0 +1,143 @@
+"""`status` reports missing protection while all volumes are healthy, and stops when it is back."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import APART, REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.hosts import maintain, skip
+from tests.sim.fixtures.volumes import simulate
+from tests.sim.served import problem_kinds
+from tests.sim.shapes import converged
+from tests.tiers import long_except
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.records import FailureDomain, Role
+from vastskyd.model.units import MIB
+from vastskyd.simulator.peers import SimPeers
+from vastskyd.simulator.world import PLAIN_HARDWARE
+
+
+def hosts(count: int, **options: object) -> SimCluster:
+    return converged(1, count, disks=1, disk_bytes=128 * MIB, hardware=PLAIN_HARDWARE, **options)
+
+
+async def has_problems(cluster: SimCluster, *kinds: str, within_s: float = 40.0) -> dict[str, str]:
+    async def has_exactly() -> bool:
+        return set(await problem_kinds(cluster)) == set(kinds)
+
+    await cluster.until(f"the problems are {kinds}", within_s, has_exactly)
+    return await problem_kinds(cluster)
+
+
+async def largest_bytes(cluster: SimCluster) -> int:
+    placement: views.Placement = await cluster.ask(requests.ExplainPlacement(size_bytes=8 * MIB))
+    return placement.largest_bytes
+
+
+def test_a_nearly_full_cluster() -> None:
+    """No third host could take a leg, so a lack of space for rebuilds is no problem."""
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create("v", 64 * MIB)
+        assert not await problem_kinds(cluster)
+        await cluster.create("w", await largest_bytes(cluster))
+        assert "nearly full" in (await has_problems(cluster, "cluster-lacks-space")).popitem()[1]
+        await cluster.delete("w")
+        await has_problems(cluster)
+
+    simulate(body, lambda: hosts(2))
+
+
+def test_free_space_on_one_host_does_not_hide_a_full_one() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.join("big", Role.STORAGE, disks=1, disk_bytes=1024 * MIB)
+        await cluster.ask(requests.SetCopiesApart(copies_apart=FailureDomain.HOST))
+        await cluster.create("v", await largest_bytes(cluster))
+        (message,) = (await has_problems(cluster, "cluster-lacks-space")).values()
+        assert message.startswith("some hosts are nearly full")
+
+    simulate(body, lambda: hosts(1))
+
+
+@pytest.mark.parametrize(("size_mib", "fits"), [(80, True), (96, False)])
+def test_the_rebuild_warning_predicts_what_happens(size_mib: int, fits: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create("v", size_mib * MIB)
+        await cluster.attach()
+        found = await has_problems(cluster, *(() if fits else ("rebuild-lacks-space",)))
+        cluster.world.power_cut("s1" if fits else found["rebuild-lacks-space"].split()[1])
+        await asyncio.sleep(REBUILD_DELAY_S + 20)
+        assert await cluster.redundant() is fits
+
+    simulate(body, lambda: SimCluster(1, APART))
+
+
+def test_the_rebuild_warning_knows_which_hosts_share_segments() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create("v", 64 * MIB)
+        await cluster.join("small", Role.STORAGE, disks=1, disk_bytes=64 * MIB)
+        await has_problems(cluster, "rebuild-lacks-space")
+        await cluster.join("large", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
+        await cluster.do(maintain("large"))
+        await has_problems(cluster, within_s=1)
+
+    simulate(body, lambda: hosts(2))
+
+
+@pytest.mark.parametrize(
+    ("host", "expected"),
+    [
+        ("n2", "on n2 (3 d ahead) differs"),
+        ("n1", "on n2 (3 d behind) and n3 (3 d behind)"),
+    ],
+)
+def test_clock_skew(host: str, expected: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await skip(cluster, 3600)
+        assert not await problem_kinds(cluster)
+        cluster.world.hosts[host].skew_s += 3 * 86_400 + 60
+        await asyncio.sleep(31)
+        assert expected in (await problem_kinds(cluster))["clock-skew"]
+        cluster.world.hosts[host].skew_s = 3605
+        await has_problems(cluster)
+
+    simulate(body, lambda: hosts(3))
+
+
+def test_two_machines_with_one_identity(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        monkeypatch.setattr(SimPeers, "duplicates", lambda _: {"n2": ("10.0.0.2", "10.0.0.9")})
+        found = await has_problems(cluster, "node-duplicate")
+        assert found["node-duplicate"].endswith("10.0.0.2 is connected, and 10.0.0.9 is refused")
+
+    simulate(body, lambda: hosts(2))
+
+
+@pytest.mark.parametrize("is_attached", [False, True])
+@pytest.mark.parametrize("host", long_except(["s1", "s2", "s3"], "s1"))
+def test_copies_in_maintenance_are_removed_first(host: str, is_attached: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create("v", 16 * MIB, copies=3)
+        await cluster.attach()
+        if not is_attached:
+            await cluster.detach()
+        await cluster.do(maintain(host))
+        await cluster.do(requests.SetCopies(volume="v", copies=1))
+        assert (await cluster.volume("v")).segments[0].legs[0].node != host
+        await has_problems(cluster)
+
+    simulate(body, lambda: SimCluster(1, APART))
+
+
+def test_a_host_in_maintenance_becomes_indispensable() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create("v", 16 * MIB)
+        kept, lost = (leg.node for leg in (await cluster.volume("v")).segments[0].legs)
+        await cluster.do(maintain(kept))
+        cluster.world.power_cut(lost)
+        found = await has_problems(cluster, "node-needed", "node-unreachable")
+        assert found["node-needed"].startswith(f"node {kept} is in maintenance, but v would")
+        cluster.power_on(lost)
+        await has_problems(cluster)
+
+    simulate(body, lambda: SimCluster(1, APART))
