@@ -17,6 +17,7 @@ from itertools import count, takewhile
 from multiprocessing import get_context
 
 from tests.sim import (
+    bulk_storm,
     cache_storm,
     clone_storm,
     encryption,
@@ -53,6 +54,9 @@ STORMS = {
     "moving-lossy": moving_storm.LossyMovingStorm.run_seed,
     "moving-parity": moving_storm.ParityMovingStorm.run_seed,
     "moving-cache": moving_storm.CacheMovingStorm.run_seed,
+    "bulk-storm": bulk_storm.BulkStorm.run_seed,
+    "bulk-parity": bulk_storm.ParityBulkStorm.run_seed,
+    "bulk-cache": bulk_storm.CacheBulkStorm.run_seed,
     "cache-storm": cache_storm.CacheStorm.run_seed,
     "cache-lossy": cache_storm.LossyCacheStorm.run_seed,
     "cache-clones": cache_storm.CacheCloneStorm.run_seed,

@@ -102,6 +102,18 @@ def test_random_faults_while_legs_move(mode: str, seed: int) -> None:
         raise AssertionError(said) from error
 
 
+@pytest.mark.parametrize(
+    "mode", long_except([mode for mode in STORMS if mode.startswith("bulk-")], "bulk-storm")
+)
+@pytest.mark.parametrize("seed", long_except(range(1, 7), 1))
+def test_random_faults_with_bulk_commands_and_clock_steps(mode: str, seed: int) -> None:
+    try:
+        STORMS[mode](seed, None)
+    except Exception as error:
+        said = f"seed {seed} (python -m tests.sim --mode {mode} --only {seed}): {error}"
+        raise AssertionError(said) from error
+
+
 def test_same_seed_gives_the_same_faults() -> None:
     traces: list[list[str]] = [[], []]
     for trace in traces:
