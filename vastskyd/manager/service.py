@@ -44,6 +44,7 @@ from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses, SharedS
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.manager.state.space.free_spaces import FreeSpaces
+from vastskyd.manager.state.work_history import WorkHistory
 from vastskyd.manager.statistics import show_statistics
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
@@ -134,6 +135,7 @@ class Manager:
         self._pending.add_all(self._state)
         self._spaces = FreeSpaces()
         self._balancing = Balancing()
+        self._history = WorkHistory()
         self._rechecked: Iterator[VolumeId] = iter(())
         self._recheck_s = 0.0
         self._probes = Probes(
@@ -364,6 +366,7 @@ class Manager:
             pending=self._pending,
             spaces=self._spaces,
             balancing=self._balancing,
+            history=self._history,
             networks_down=self._networks.down,
             duplicates=self._peers.duplicates(),
         )

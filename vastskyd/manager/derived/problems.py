@@ -14,6 +14,7 @@ from vastskyd.manager.derived.health import (
 )
 from vastskyd.manager.derived.protection import clock_skew, indispensable_for
 from vastskyd.manager.derived.space import lack_of_reserve, lack_of_space
+from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
@@ -55,6 +56,7 @@ def find_problems(context: PlanningContext, healths: Healths) -> list[Problem]:
             found += _of_disk(context, disk)
     for volume_id, (health, why) in healths.items():
         found += volume_problems(context, context.records.volumes[volume_id], health, why)
+    found += (*unstable_legs(context), *stalled_jobs(context))
     for extension in context.extensions:
         found += extension.problems(context)
     found += _of_protection(context)

@@ -17,6 +17,7 @@ from vastskyd.manager.state.space.placement import (
     PlacedExtent,
     PlacementPolicy,
 )
+from vastskyd.manager.state.work_history import WorkHistory
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import EVACUATING, Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.events import Event
@@ -124,6 +125,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     pending: PendingVolumes = msgspec.field(default_factory=PendingVolumes)
     spaces: FreeSpaces = msgspec.field(default_factory=FreeSpaces)
     balancing: Balancing = msgspec.field(default_factory=Balancing)
+    history: WorkHistory = msgspec.field(default_factory=WorkHistory)
     networks_down: Mapping[tuple[NodeId, int], float] = {}
     duplicates: Mapping[NodeId, tuple[str, str]] = {}
     started: set[str] = set()

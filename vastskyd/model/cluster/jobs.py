@@ -56,6 +56,8 @@ class Trait(Flag):
     """Its volume's head reads or copies the data, and exports the job on D-Bus."""
     CLONES = auto()
     """It fills a new volume from a source."""
+    UNMETERED = auto()
+    """Some of its steps can take hours and report no progress."""
 
 
 class KindRow(msgspec.Struct, frozen=True):
@@ -118,11 +120,11 @@ KINDS: Final[Mapping[JobKind, KindRow]] = {
         "a change of a node cannot be cancelled; set the previous rack and roles again",
     ),
     JobKind.TARGET: KindRow(Trait.OF_CLUSTER, (2, JobKind.CREATE)),
-    JobKind.BACKUP: KindRow(added=(2, JobKind.CREATE)),
-    JobKind.RESTORE: KindRow(added=(2, JobKind.CREATE)),
+    JobKind.BACKUP: KindRow(Trait.UNMETERED, (2, JobKind.CREATE)),
+    JobKind.RESTORE: KindRow(Trait.UNMETERED, (2, JobKind.CREATE)),
     JobKind.PROMOTE: KindRow(added=(3, JobKind.CREATE), refusal="a promotion cannot be undone"),
-    JobKind.VERIFY: KindRow(Trait.OF_CLUSTER, (2, JobKind.SCRUB)),
-    JobKind.PRUNE: KindRow(Trait.OF_CLUSTER, (2, JobKind.SCRUB)),
+    JobKind.VERIFY: KindRow(Trait.OF_CLUSTER | Trait.UNMETERED, (2, JobKind.SCRUB)),
+    JobKind.PRUNE: KindRow(Trait.OF_CLUSTER | Trait.UNMETERED, (2, JobKind.SCRUB)),
 }  # fmt: skip
 
 

@@ -13,7 +13,7 @@ parity have their own journal, which is placed and released with them.
 import msgspec
 
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
-from vastskyd.manager.rules.legs.redundancy import end_rebuilds, is_gone
+from vastskyd.manager.rules.legs.redundancy import end_rebuilds, is_gone, note_dropout
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.leg_status import needs_migration, recorded_legs, volume_status
@@ -69,7 +69,8 @@ def _follow(
     reported = _reported(context, volume, segment)
     if reported is None:
         return
-    if any(leg.broken for leg in reported.change):
+    if broken := [leg.extent for leg in reported.change if leg.broken]:
+        note_dropout(context, volume, segment, broken[0])
         drop_change(context, volume, segment)
         return
     active = {leg.extent for leg in reported.change if leg.condition is LegCondition.ACTIVE}

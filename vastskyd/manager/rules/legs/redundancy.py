@@ -20,6 +20,7 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.manager.state.space.placement import PlacedExtent
+from vastskyd.manager.state.work_history import DROPOUTS_MAX
 from vastskyd.model.cluster.disks import DiskState, ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -149,6 +150,8 @@ def _report_changes(
     written = {leg.extent: leg.written_bytes for leg in reported.legs}
     for extent, state in changes.items():
         what = _leg_name(context, volume, segment, extent)
+        if state in (LegState.BEHIND, LegState.FAILED):
+            note_dropout(context, volume, segment, extent)
         if state is LegState.IN_SYNC:
             context.event(Severity.INFO, "leg-in-sync", volume.id, f"{what} is in sync")
             for job in _rebuild_jobs(context, volume, extent):
@@ -160,6 +163,18 @@ def _report_changes(
         elif state is LegState.FAILED or not surplus:
             why = "failed" if state is LegState.FAILED else "fell behind"
             context.event(Severity.WARNING, "leg-lost", volume.id, f"{what} {why}")
+
+
+def note_dropout(
+    context: PlanningContext, volume: Volume, segment: Segment, extent: ExtentId
+) -> None:
+    """Remembers that the leg has dropped out, unless its host is in maintenance."""
+    disk = context.records.disk_of(extent)
+    if disk is not None and context.records.nodes[disk.node].maintenance is None:
+        times = context.history.dropouts.setdefault((volume.id, segment.index, disk.id), {})
+        times[extent, segment.revision] = context.monotonic_s
+        if len(times) > DROPOUTS_MAX:
+            del times[next(iter(times))]
 
 
 def _track_rebuilds(
