@@ -81,6 +81,24 @@ def test_only_subresources_change_what_a_get_returns(gateway, bucket):
             assert gateway.request("HEAD", f"/{bucket}/k?{query}").status == 501, query
 
 
+def test_parameters_that_are_not_part_of_s3_are_ignored(gateway, bucket):
+    for query in ("x-user", "x-user=a", "metadata=true"):
+        assert gateway.request("PUT", f"/{bucket}/k?{query}", body=b"data").status == 200
+        assert b"<Key>k</Key>" in gateway.request("GET", f"/{bucket}?list-type=2&{query}").body
+    missing = gateway.request("GET", f"/{bucket}?lifecycle&withUpdatedAt=true")
+    assert missing.outcome == (404, "NoSuchLifecycleConfiguration")
+    for method, query in [
+        ("PUT", "future"),
+        ("PUT", "versionId=1"),
+        ("PUT", "partNumber=1"),
+        ("DELETE", "retention=1"),
+        ("DELETE", "x-user=a&future"),
+    ]:
+        assert gateway.request(method, f"/{bucket}/k?{query}").status == 501
+    as_mc = {"x-amz-tagging-directive": "ACCESS"}
+    assert gateway.request("GET", f"/{bucket}/k", as_mc).body == b"data"
+
+
 def test_cacheable_responses_vary_by_origin(gateway, bucket):
     gateway.run(gateway.store.put(bucket, b"k", b"data"))
     for key in ("k", "missing", ""):

@@ -1,7 +1,8 @@
 """Maps requests to operations, and authorizes them.
 
-Each route lists the parameters and the x-amz- and conditional headers that it implements. Any
-other one gets 501, so that no request for a feature is ignored, even one that S3 adds later.
+Each route lists the parameters and the x-amz- and conditional headers that it implements. Other
+such headers and other subresources get 501, so that no request for a feature is ignored, even one
+that S3 adds later.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
@@ -52,6 +53,8 @@ _READ_IF = [*_WRITE_IF, "if-modified-since", "if-unmodified-since", "if-range"]
 _SOURCE = ["x-amz-copy-source", *(f"x-amz-copy-source-{name}" for name in _READ_IF[:4])]
 # No object has annotations, so it makes no difference whether they are copied.
 _DIRECTIVES = _amz("metadata-directive tagging-directive object-annotation-directive")
+# `mc --preserve` asks MinIO for the tags with this header, which S3 defines only for copies.
+_READ_HEADERS = [*_READ_IF, "x-amz-tagging-directive"]
 _COPY = [*_SOURCE, *_NEW_OBJECT, *_WRITE_IF, *_DIRECTIVES]
 # s3fs-fuse begins a multipart copy with the directive, although there is no source yet.
 _NEW_UPLOAD = [*_NEW_OBJECT, *_amz("checksum-type metadata-directive")]
@@ -122,8 +125,8 @@ _BUCKET = {
     ("DELETE", "lifecycle"): _route(lifecycle.delete_lifecycle),
 }
 _OBJECT = {
-    ("GET", ""): _route(reads.get_object, _READ, _READ_IF),
-    ("HEAD", ""): _route(reads.get_object, _READ, _READ_IF),
+    ("GET", ""): _route(reads.get_object, _READ, _READ_HEADERS),
+    ("HEAD", ""): _route(reads.get_object, _READ, _READ_HEADERS),
     ("GET", "attributes"): _route(reads.get_object_attributes, "versionId", _ATTRIBUTES),
     ("PUT", ""): _route(writes.put_object, "", [*_BODY, *_NEW_OBJECT, *_WRITE_IF]),
     ("COPY", ""): _route(writes.copy_object, "", _COPY),
@@ -156,6 +159,18 @@ _PUBLIC = {
     listings.list_versions,
 }
 _METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE")
+_S3_PARAMETERS = SUBRESOURCES.union(
+    *({name, *each.parameters} for (_, name), each in (*_BUCKET.items(), *_OBJECT.items()))
+)
+
+
+def _is_feature(name: str, value: str, route: Route | None) -> bool:
+    """Returns whether a parameter that the route lacks must not be ignored."""
+    if route and route.operation is reads.get_object:
+        # Web pages add arbitrary parameters to defeat caches.
+        return name == "uploadId" or (name in SUBRESOURCES and not value)
+    # Without a value it may be a new subresource, whose DELETE must not delete the object.
+    return name in _S3_PARAMETERS or not (value or name.startswith("x-"))
 
 
 def _find(call: Call) -> Route:
@@ -168,9 +183,7 @@ def _find(call: Call) -> Route:
     for name, value in call.query.items():
         if route and (name == subresource or name in route.parameters):
             continue
-        # Web pages add arbitrary parameters to defeat caches.
-        is_subresource = name == "uploadId" or (name in SUBRESOURCES and not value)
-        if is_subresource or not (route and route.operation is reads.get_object):
+        if _is_feature(name, value, route):
             raise unsupported(f"The parameter or subresource {name[:64]}")
     if route is None:
         raise unsupported(f"{call.method} on this resource")
