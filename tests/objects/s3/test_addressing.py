@@ -63,6 +63,16 @@ def test_bucket_below_an_unknown_name_is_refused(gateway, bucket, other):
         assert gateway.request("GET", f"/{other}/k", {"Host": host}).body == b"other"
 
 
+@pytest.mark.parametrize("name", ["backup", "backup.example"])
+def test_bucket_that_would_block_its_own_host_name_is_not_created(gateway, bucket, name):
+    host = {"Host": "backup.example.org"}
+    response = gateway.request("PUT", f"/{name}", host)
+    assert response.outcome == (400, "InvalidBucketName")
+    assert b"--dns-name" in response.body
+    assert gateway.request("GET", "/", host).status == 200
+    assert gateway.request("PUT", f"/{bucket}", {"Host": f"{bucket}.example.org"}).status == 200
+
+
 @pytest.mark.parametrize(
     ("source", "key"),
     [

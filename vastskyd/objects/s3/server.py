@@ -8,7 +8,7 @@ from collections.abc import Callable
 from aiohttp import web
 
 from vastskyd.objects.errors import InvalidArgumentError, NoSuchBucketError, StoreError
-from vastskyd.objects.s3 import checksums, cors, signature, signature_v2
+from vastskyd.objects.s3 import buckets, checksums, cors, signature, signature_v2
 from vastskyd.objects.s3.call import Call, Reply, Stream
 from vastskyd.objects.s3.connection import HEAD_BYTES_MAX, HEADERS_MAX, Limits, Server, error_reply
 from vastskyd.objects.s3.errors import S3Error, translate
@@ -98,7 +98,10 @@ class _Handler:
             if call.method == "POST" and call.bucket and not (call.key or call.query):
                 reply = await post_object(call, self._find_key)
             else:
-                reply = await select_operation(call)(call)
+                operation = select_operation(call)
+                if operation is buckets.create_bucket and call.bucket in possible:
+                    await self._check_not_new(call.bucket)
+                reply = await operation(call)
         except Exception as cause:  # noqa: BLE001  # every failure is reported to the client
             error = translate(cause)
             if error.status in (500, 503, 507):
@@ -153,6 +156,17 @@ class _Handler:
                 " name. Give the store the name of its endpoint with --dns-name, or use path-style"
                 " addressing.",
             )
+
+    async def _check_not_new(self, bucket: str) -> None:
+        """Refuses a bucket with which `_check_path_style` would block all others."""
+        try:
+            await self._store.get_bucket(bucket)
+        except NoSuchBucketError:
+            raise S3Error(
+                "InvalidBucketName",
+                "The host name begins with this name, so requests for other buckets would be"
+                " ambiguous. Give the store the name of its endpoint with --dns-name first.",
+            ) from None
 
     async def _cors_headers(
         self, method: str, bucket: str, headers: dict[str, str]
