@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import hmac
 import random
+from base64 import b64decode, b64encode
 from xml.etree import ElementTree
 
 import pytest
@@ -10,6 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from urllib3 import encode_multipart_formdata
 
+from tests.objects.s3.gateway import KEY
 from vastskyd.objects.config import AccessKey
 from vastskyd.objects.s3.errors import S3Error
 from vastskyd.objects.s3.forms.reader import FormReader
@@ -100,6 +103,41 @@ def test_form_outside_its_policy_stores_nothing(gateway, signer, bucket, conditi
     fields = sign(signer, bucket, conditions=[condition] if condition else [])
     assert post(gateway, bucket, encode(fields | change)).outcome[1] == code
     assert is_empty(gateway, bucket)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "code"),
+    [
+        ("}]}", "}, ]\n,}", None),
+        ('"up/"', r'"up/"], ["eq", "\$x-ignore-a", "\\$,]\v"', None),
+        ("}]}", "},,]}", "InvalidPolicyDocument"),
+        ('{"expiration"', '{"conditions": [{"key": "a"}], "expiration"', "InvalidPolicyDocument"),
+        ('{"expiration"', '{"expiration": "2020", "expiration"', "InvalidPolicyDocument"),
+        ('{"bucket"', r'{"\u0062ucket": "other", "bucket"', "InvalidPolicyDocument"),
+        ("}]}", "}, " + "[" * 9000, "InvalidPolicyDocument"),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+def test_syntax_of_a_policy(gateway, bucket, old, new, code):
+    fields = sign(gateway.client(), bucket)
+    text = b64decode(fields["policy"]).decode().replace("]]}", '], {"key": "up/a"}]}')
+    assert old in text
+    policy = b64encode(text.replace(old, new).encode())
+    signature = b64encode(hmac.digest(KEY.secret.encode(), policy, "sha1"))
+    fields |= {"key": "up/a", "x-ignore-a": "\\$,]\v", "policy": policy, "signature": signature}
+    assert post(gateway, bucket, encode(fields)).outcome[1] == code
+
+
+def test_credential_may_end_with_a_slash(gateway, s3, bucket):
+    fields = sign(s3, bucket)
+    credential = fields["x-amz-credential"]
+    policy = b64decode(fields["policy"]).replace(b"aws4_request", b"aws4_request/")
+    secret = f"AWS4{KEY.secret}".encode()
+    for part in (*credential.split("/")[1:], b64encode(policy).decode()):
+        secret = hmac.digest(secret, part.encode(), "sha256")
+    fields |= {"policy": b64encode(policy), "x-amz-signature": secret.hex()}
+    body = encode(fields | {"x-amz-credential": f"{credential}/"})
+    assert post(gateway, bucket, body).status == 204
 
 
 def test_unauthorized_form_stores_nothing(gateway, s3, bucket):

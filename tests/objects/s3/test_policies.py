@@ -52,7 +52,7 @@ def test_public_listing_of_a_prefix(s3, bucket, anonymous):
     text = document(
         bucket,
         LIST | {"Condition": {"StringLike": {"s3:prefix": "public/*"}}},
-        LIST | {"Condition": {"StringEquals": {"s3:prefix": ["x*"]}}},
+        LIST | {"Condition": {"StringEquals": {"S3:Prefix": ["x*"]}}},
         LIST | {"Action": "s3:GetBucketLocation"},
     )
     s3.put_bucket_policy(Bucket=bucket, Policy=text)

@@ -3,6 +3,7 @@
 import fnmatch
 import json
 import re
+from collections.abc import Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -35,10 +36,16 @@ def _unenforced(what: str) -> S3Error:
     return unsupported(f"A policy can only allow everyone to read and list. {what[:100]}")
 
 
-def _unique(pairs: list[tuple[str, object]]) -> dict[str, object]:
+def unique(pairs: Sequence[tuple[str, object]]) -> dict[str, object]:
+    """Returns the members of a JSON object. A repeated one would cancel the earlier one."""
     if len(members := dict(pairs)) < len(pairs):
-        raise _malformed("an element is repeated")
+        raise ValueError("an element is repeated")
     return members
+
+
+def _members(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    """Condition keys, the only names with a colon, ignore case."""
+    return unique([(name.lower() if ":" in name else name, value) for name, value in pairs])
 
 
 def _object(value: object, *names: str) -> dict[str, object]:
@@ -96,9 +103,9 @@ def _parse_statement(value: object, bucket: str) -> list[_Grant]:
 @lru_cache(maxsize=256)
 def parse(text: str, bucket: str) -> list[_Grant]:
     try:
-        policy = _object(json.loads(text, object_pairs_hook=_unique), "Statement", "Version", "Id")
+        policy = _object(json.loads(text, object_pairs_hook=_members), "Statement", "Version", "Id")
     except (ValueError, RecursionError):
-        raise _malformed("it is not JSON") from None
+        raise _malformed("it is not JSON, or repeats an element") from None
     if policy.get("Version") not in (None, "2008-10-17", "2012-10-17"):
         raise _malformed("the Version must be 2012-10-17")
     if not (value := policy.get("Statement")):

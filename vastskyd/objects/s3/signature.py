@@ -168,7 +168,8 @@ def _canonical_paths(path: str) -> tuple[str, ...]:
 
 
 def verify_form(fields: Mapping[str, str], find_key: FindKey) -> AccessKey:
-    credential = _CREDENTIAL.fullmatch(fields["x-amz-credential"])
+    # The AWS SDK for .NET appended a slash.
+    credential = _CREDENTIAL.fullmatch(fields["x-amz-credential"].removesuffix("/"))
     if credential is None or fields["x-amz-algorithm"] != ALGORITHM:
         raise S3Error("InvalidArgument", "x-amz-credential or x-amz-algorithm is invalid.")
     if (key := find_key(credential[1])) is None:

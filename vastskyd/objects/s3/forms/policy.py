@@ -1,5 +1,6 @@
 """Verifies the signature of a form's policy, and checks the fields against its conditions."""
 
+import json
 import re
 from base64 import b64decode
 from collections.abc import Mapping
@@ -8,7 +9,7 @@ from datetime import datetime
 import msgspec
 
 from vastskyd.objects.config import AccessKey
-from vastskyd.objects.s3 import checksums, signature, signature_v2
+from vastskyd.objects.s3 import checksums, policies, signature, signature_v2
 from vastskyd.objects.s3.errors import S3Error
 from vastskyd.objects.s3.payload import OBJECT_BYTES_MAX
 from vastskyd.objects.s3.target import parse_count
@@ -18,6 +19,10 @@ _VERSION_2 = ("awsaccesskeyid", "signature")
 # A checksum can only make an upload fail.
 _UNCONDITIONAL = {"policy", "x-amz-signature", *_VERSION_2, *checksums.HEADERS}
 _TIME = re.compile(r"[0-9-]{10}T[0-9:.]{8,18}(Z|[+-][0-9:]{5})")
+# Unlike JSON, Amazon's "POST Policy" allows trailing commas, and two more escapes.
+_STRING_OR_LAST_COMMA = re.compile(r'("(?:[^"\\]|\\.)*"?)|,(?=\s*[]}])')
+_ESCAPE = re.compile(r"\\.")
+_ESCAPES = {r"\$": "$", r"\v": r"\u000b"}
 
 
 class _Policy(msgspec.Struct, forbid_unknown_fields=True):
@@ -47,11 +52,18 @@ def _denied(reason: str) -> S3Error:
     return S3Error("AccessDenied", f"Invalid according to Policy: {reason[:200]}.")
 
 
+def _parse(data: bytes) -> _Policy:
+    text = _STRING_OR_LAST_COMMA.sub(r"\1", data.decode())
+    text = _ESCAPE.sub(lambda found: _ESCAPES.get(found[0], found[0]), text)
+    members = json.loads(text, object_pairs_hook=policies.unique)
+    return msgspec.convert(members, _Policy)
+
+
 def _conditions(text: str, now: float) -> list[tuple[str, str, str]]:
     try:
-        policy = msgspec.json.decode(b64decode("".join(text.split()), validate=True), type=_Policy)
+        policy = _parse(b64decode("".join(text.split()), validate=True))
         expires = datetime.fromisoformat(policy.expiration)
-    except (ValueError, msgspec.DecodeError) as error:
+    except (ValueError, RecursionError, msgspec.DecodeError) as error:
         raise _invalid(error) from None
     if not _TIME.fullmatch(policy.expiration):
         raise _invalid("the expiration must have the form 2030-12-31T23:59:59Z")
