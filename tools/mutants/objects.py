@@ -64,6 +64,20 @@ MUTANTS = (
         "tests/objects/s3/test_locks.py::test_retention_can_only_be_extended",
     ),
     mutant(
+        "objects-append-only-opts-out",
+        "an append-only key's version gets less than the default retention",
+        "vastskyd/objects/index/protection.py",
+        ("(attributes.retention and not append_only)", "attributes.retention"),
+        "tests/objects/s3/test_locks.py::test_append_only_key_cannot_undercut_the_default_retention",
+    ),
+    mutant(
+        "objects-form-member-repeated",
+        "a repeated member cancels the conditions of a form's policy",
+        "vastskyd/objects/s3/forms/policy.py",
+        (", object_pairs_hook=policies.unique", ""),
+        "tests/objects/s3/test_forms.py::test_syntax_of_a_policy",
+    ),
+    mutant(
         "objects-append-only-overwrites",
         "an append-only key replaces an object",
         "vastskyd/objects/index/versions.py",

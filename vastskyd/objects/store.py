@@ -23,7 +23,7 @@ from vastskyd.objects.errors import (
     UnavailableError,
 )
 from vastskyd.objects.index import buckets, files, listing, part_map, protection, uploads, versions
-from vastskyd.objects.index.database import Database
+from vastskyd.objects.index.database import Database, now_ms
 from vastskyd.objects.reader import Reader
 from vastskyd.objects.sets.table import SetTable
 from vastskyd.objects.values import (
@@ -86,6 +86,11 @@ class Store:
         restricted._append_only = True
         return restricted
 
+    def _check_lock(self, settings: BucketSettings, attributes: Attributes) -> None:
+        protection.check_supported(settings, attributes)
+        if self._append_only and attributes.retention:
+            protection.check_append_only_lock(settings, attributes.retention, now_ms())
+
     def _refuse_append_only(self, action: str) -> None:
         if self._append_only:
             raise protection.append_only(action)
@@ -137,7 +142,7 @@ class Store:
         """
         versions.check_names(key, vname)
         settings = (await self.get_bucket(bucket)).settings
-        protection.check_supported(settings, attributes)
+        self._check_lock(settings, attributes)
         # Deleting needs space in the index too, so inline data must not use it up.
         inline = settings.inline and self.index.has_space(self.options.reserve_bytes)
         async with self._writer(settings, inline=inline) as writer:
@@ -268,6 +273,8 @@ class Store:
     ) -> Upload:
         """Starts a multipart upload. `checksum` records the algorithm and type for its parts."""
         versions.check_names(key)
+        if attributes.retention:
+            self._check_lock((await self.get_bucket(bucket)).settings, attributes)
         return await self.index.write(uploads.create, bucket, key, attributes, checksum)
 
     async def get_upload(self, bucket: str, key: bytes, upload_id: str) -> Upload:

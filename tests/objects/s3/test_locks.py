@@ -6,6 +6,8 @@ import pytest
 
 from tests.objects.s3.gateway import refused
 from vastskyd.objects.config import AccessKey
+from vastskyd.objects.index import protection
+from vastskyd.objects.values import Attributes, BucketSettings, DefaultRetention
 
 UNTIL, MORE = datetime(2140, 1, 1, tzinfo=UTC), timedelta(days=1, milliseconds=123)
 BYPASS = {"BypassGovernanceRetention": True}
@@ -39,8 +41,14 @@ def upload(s3, bucket, **more):
     s3.complete_multipart_upload(**at, MultipartUpload={"Parts": [part]})
 
 
-def copy(s3, bucket):
-    s3.copy_object(Bucket=bucket, Key="k", CopySource=f"{bucket}/k", MetadataDirective="REPLACE")
+def copy(s3, bucket, **more):
+    source = {"CopySource": f"{bucket}/k", "MetadataDirective": "REPLACE"}
+    s3.copy_object(Bucket=bucket, Key="k", **source, **more)
+
+
+def lock(mode, **period):
+    until = datetime.now(UTC) + timedelta(**period)
+    return {"ObjectLockMode": mode, "ObjectLockRetainUntilDate": until}
 
 
 @pytest.fixture
@@ -160,6 +168,71 @@ def test_append_only_key_adds_versions_and_locks_but_removes_none(appender, lock
     ):
         with denied():
             request()
+
+
+@pytest.mark.parametrize("write", [put, upload, copy])
+def test_append_only_key_cannot_undercut_the_default_retention(s3, appender, locked, write):
+    configure(s3, locked, Mode="COMPLIANCE", Days=30)
+    put(appender, locked)
+    for weak in (lock("GOVERNANCE", days=31), lock("COMPLIANCE", days=29)):
+        with denied():
+            write(appender, locked, **weak)
+    write(appender, locked, **lock("COMPLIANCE", days=30, minutes=-5))  # the client's clock
+    head = s3.head_object(Bucket=locked, Key="k")
+    assert head["ObjectLockRetainUntilDate"] - head["LastModified"] == timedelta(days=30)
+
+
+def test_upload_of_an_append_only_key_gets_the_default_of_its_completion(s3, appender, locked):
+    at = {"Bucket": locked, "Key": "k"}
+    at["UploadId"] = appender.create_multipart_upload(**at, **lock("GOVERNANCE", days=1))[
+        "UploadId"
+    ]
+    part = {"PartNumber": 1, "ETag": appender.upload_part(**at, PartNumber=1, Body=b"x")["ETag"]}
+    configure(s3, locked, Mode="COMPLIANCE", Days=30)
+    appender.complete_multipart_upload(**at, MultipartUpload={"Parts": [part]})
+    head = s3.head_object(Bucket=locked, Key="k")
+    assert head["ObjectLockMode"] == "COMPLIANCE"
+    assert (head["ObjectLockRetainUntilDate"] - head["LastModified"]).days == 30
+
+
+@pytest.mark.parametrize(("default_days", "most_days"), [(0, 366), (30, 366), (900, 900)])
+def test_compliance_locks_of_an_append_only_key_are_bounded(
+    s3, appender, locked, default_days, most_days
+):
+    def extend(days):
+        mode, until = lock("COMPLIANCE", days=days).values()
+        appender.put_object_retention(
+            **unlocked, Retention={"Mode": mode, "RetainUntilDate": until}
+        )
+
+    unlocked = put(s3, locked)
+    if default_days:
+        configure(s3, locked, Mode="COMPLIANCE", Days=default_days)
+    for write in (put, upload):
+        with denied():
+            write(appender, locked, **lock("COMPLIANCE", days=most_days + 1))
+    with denied():
+        extend(most_days + 1)
+    extend(most_days)
+    appender.put_object_legal_hold(**put(s3, locked, "COMPLIANCE"), LegalHold={"Status": "ON"})
+
+
+@pytest.mark.parametrize(
+    ("start", "years", "end"),
+    [
+        ("2026-12-29", 1, "2027-12-29"),
+        ("2027-12-29", 100, "2127-12-29"),
+        ("2028-02-29", 1, "2029-03-01"),
+        ("2028-02-29", 4, "2032-02-29"),
+    ],
+)
+def test_default_retention_counts_calendar_years_and_whole_seconds(start, years, end):
+    start_ms, end_ms = (
+        int(datetime.fromisoformat(f"{day}T12:00Z").timestamp()) * 1000 for day in (start, end)
+    )
+    settings = BucketSettings("locked", retention=DefaultRetention("GOVERNANCE", years=years))
+    attributes = protection.for_new_version(settings, Attributes(), start_ms + 999)
+    assert attributes.retention.until_ms == end_ms
 
 
 def test_append_only_key_changes_no_bucket(appender, bucket):

@@ -1,11 +1,16 @@
 """Decides what Object Lock and append-only access keys allow."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace
 
 from vastskyd.objects.errors import NoObjectLockError, ProtectedError
-from vastskyd.objects.values import DAY_MS, Attributes, BucketSettings, Retention
+from vastskyd.objects.values import DAY_MS, Attributes, BucketSettings, DefaultRetention, Retention
+
+# Nobody can shorten a compliance lock, so an append-only key's are limited to this or the default.
+_COMPLIANCE_DAYS_MAX = 366
+# Clients compute dates with their own clocks, which signatures allow to differ by this much.
+_SKEW_MS = 15 * 60 * 1000
 
 
 def append_only(action: str) -> ProtectedError:
@@ -22,12 +27,42 @@ def check_supported(settings: BucketSettings, attributes: Attributes) -> None:
         require_object_lock(settings)
 
 
-def for_new_version(settings: BucketSettings, attributes: Attributes, now_ms: int) -> Attributes:
+def _end_ms(default: DefaultRetention, now_ms: int) -> int:
+    """Uses whole seconds, like clients that renew a lock. 29 February can become 1 March."""
+    now = datetime.fromtimestamp(now_ms // 1000, UTC)
+    month = now.replace(year=now.year + default.years, day=1)
+    return int((month + timedelta(now.day - 1 + default.days)).timestamp()) * 1000
+
+
+def _at_least(asked: Retention | None, default: DefaultRetention, now_ms: int) -> Retention:
+    mode = asked.mode if asked and default.mode == "GOVERNANCE" else default.mode
+    return Retention(mode, max(asked.until_ms if asked else 0, _end_ms(default, now_ms)))
+
+
+def for_new_version(
+    settings: BucketSettings, attributes: Attributes, now_ms: int, *, append_only: bool = False
+) -> Attributes:
+    """An append-only key gets at least the default, however long its upload has taken."""
     check_supported(settings, attributes)
-    if attributes.retention or not (default := settings.retention):
+    if (attributes.retention and not append_only) or not (default := settings.retention):
         return attributes
-    days = default.days + 365 * default.years + (default.years + 3) // 4  # with all leap days
-    return replace(attributes, retention=Retention(default.mode, now_ms + days * DAY_MS))
+    return replace(attributes, retention=_at_least(attributes.retention, default, now_ms))
+
+
+def _check_bounded(settings: BucketSettings, asked: Retention, now_ms: int) -> None:
+    default_ms = _end_ms(settings.retention, now_ms) if settings.retention else 0
+    most_ms = max(default_ms, now_ms + _COMPLIANCE_DAYS_MAX * DAY_MS)
+    if asked.mode == "COMPLIANCE" and asked.until_ms > most_ms + _SKEW_MS:
+        raise append_only(
+            f"lock a version in compliance mode for more than {_COMPLIANCE_DAYS_MAX} days, unless"
+            " the bucket's default retention is that long"
+        )
+
+
+def check_append_only_lock(settings: BucketSettings, asked: Retention, now_ms: int) -> None:
+    _check_bounded(settings, asked, now_ms)
+    if settings.retention and _at_least(asked, settings.retention, now_ms - _SKEW_MS) != asked:
+        raise append_only("ask for a shorter or weaker retention than the bucket's default")
 
 
 def _check_retention(retention: Retention | None, now_ms: int, bypass: bool) -> None:
@@ -54,6 +89,10 @@ def check_change(old: Attributes, new: Attributes, now_ms: int, *, bypass: bool)
         _check_retention(before, now_ms, bypass)
 
 
-def check_append_only_change(old: Attributes, new: Attributes) -> None:
+def check_append_only_change(
+    settings: BucketSettings, old: Attributes, new: Attributes, now_ms: int
+) -> None:
+    if new.retention and new.retention != old.retention:
+        _check_bounded(settings, new.retention, now_ms)
     if new != replace(old, retention=new.retention, legal_hold=old.legal_hold or new.legal_hold):
         raise append_only("release a legal hold, or change the tags or the ACL of a version")

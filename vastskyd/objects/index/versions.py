@@ -236,7 +236,9 @@ async def append(
     versioned = bucket.settings.keeps_versions
     attributes = new.attributes
     if new.data:
-        attributes = protection.for_new_version(bucket.settings, attributes, sequence // 1000)
+        attributes = protection.for_new_version(
+            bucket.settings, attributes, sequence // 1000, append_only=new.append_only
+        )
     data = new.data or Data(0, "", None)
     row = (
         key,
@@ -347,7 +349,7 @@ async def update_attributes(
         info.attributes, attributes, now_ms(), bypass=bypass and not append_only
     )
     if append_only:
-        protection.check_append_only_change(info.attributes, attributes)
+        protection.check_append_only_change(settings, info.attributes, attributes, now_ms())
     sql = "UPDATE versions SET attributes = $4 WHERE bucket = $1 AND key = $2 AND sequence = $3"
     await session.run(sql, bucket, key, info.sequence, records.encode(attributes, row[:12]))
     return replace(info, attributes=attributes)
