@@ -68,6 +68,15 @@ def test_requests(run: Run, cluster: FakeCluster, line: str, request_: object) -
     assert changes(cluster) == [request_]
 
 
+@pytest.mark.parametrize(
+    ("line", "files"),
+    [("1 --dry-run", "81,220 files (3.0 GiB)"), ("1 --yes", "81,220 files"), ("2 -y", "all files")],
+)
+def test_forced_removal_says_what_is_given_up(run: Run, line: str, files: str) -> None:
+    assert f"moves no file: {files}" in objects(run, f"set remove media {line} --force").stderr
+    assert "moves no file" not in objects(run, f"set remove media {line}").stderr
+
+
 def test_usage_errors_send_nothing_and_quote_no_secret(run: Run, cluster: FakeCluster) -> None:
     for line in (
         "create media 4G",

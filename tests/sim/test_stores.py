@@ -218,7 +218,7 @@ def test_a_drain_is_cancelled_and_a_detached_set_needs_force() -> None:
         await cluster.detach("media-set-1")
         with pytest.raises(ConflictError, match="detached"):
             await cluster.ask(removal(1))
-        await cluster.do(removal(1, force=True))
+        assert "without moving its files" in (await cluster.do(removal(1, force=True))).message
         await asyncio.sleep(10)
         view = await until_state(cluster, "serving")
         assert view.message == "some objects have files in set 1, which the store lacks"

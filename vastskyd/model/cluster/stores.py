@@ -65,6 +65,8 @@ class StorePart(SparseRecord):
 
 
 class StoreSet(SparseRecord):
+    ADDED: ClassVar[Mapping[str, int]] = {"forced": 4}
+
     id: int
     volume: VolumeId
     weight: int = WEIGHT_DEFAULT
@@ -76,6 +78,8 @@ class StoreSet(SparseRecord):
     draining: bool = False
     deleting: bool = False
     """The gateways no longer use it, and its volume is deleted once it is detached."""
+    forced: bool = False
+    """It is being deleted without a drain."""
 
 
 class StoreKey(SparseRecord):

@@ -1,5 +1,6 @@
 """Defines the commands of `vastskyctl objects set`."""
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -7,6 +8,7 @@ import click
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.objects.common import (
     ask_statistics,
+    ask_store,
     change_store,
     copies_option,
     head_options,
@@ -18,10 +20,11 @@ from vastskyd.cli.completion import store_set_ids
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, start_job
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
-from vastskyd.cli.output.objects import show_parts
-from vastskyd.cli.output.text import print_json, require_terminal
+from vastskyd.cli.output.objects import contents, show_parts
+from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.stores import SET_ID_MAX, WEIGHT_DEFAULT, WEIGHT_MAX
+from vastskyd.model.errors import VastskyError
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
@@ -119,6 +122,16 @@ def weight(
         _report(client, found, as_json=as_json)
 
 
+def _say_loss(client: "Client", store: str, set_id: int) -> None:
+    count = size = ""
+    with suppress(VastskyError):  # the request itself reports a missing store
+        parts = ask_statistics(client, ask_store(client, store)).parts
+        count, size = contents(next((each for each in parts if each.id == set_id), None))
+    files = f"{count} files ({size})" if count else "all files"
+    loss = "objects without a copy in another set are lost"
+    say(f"--force moves no file: {files} of set {set_id} are given up, and {loss}", err=True)
+
+
 def _report(client: "Client", store: views.StoreView | None, *, as_json: bool) -> None:
     if store is not None and as_json:
         print_json(store)
@@ -156,10 +169,9 @@ def remove(
     if not confirmed:
         require_terminal()
     with connect() as client:
+        if force:
+            _say_loss(client, store, set_id)
         if not confirmed:
             check_request(client, request)
-            click.confirm(
-                f"Delete set {set_id} of {store}? Objects without a copy in another set are lost.",
-                abort=True,
-            )
+            click.confirm(f"Delete set {set_id} of {store}?", abort=True)
         start_job(client, request, as_json=as_json, no_wait=no_wait)

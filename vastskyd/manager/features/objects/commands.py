@@ -246,7 +246,7 @@ def remove_set(context: PlanningContext, request: requests.RemoveStoreSet) -> Jo
         if not is_empty:
             message = f"set {old.id} of object store {store.name} is removed by force"
             context.event(Severity.WARNING, "store-set-forced", store.id, message)
-        return begin_set_deletion(context, store, old)
+        return begin_set_deletion(context, store, old, forced=old.forced or not is_empty)
     if volume is None or is_stopped(volume):
         raise ConflictError(
             f"set {old.id} cannot be drained: its volume is {'detached' if volume else 'missing'}",

@@ -31,9 +31,11 @@ def drain_job(context: PlanningContext, store: Store, old: StoreSet) -> Job:
     return context.start_job(JobKind.DRAIN, old.volume, volume.name if volume else store.name)
 
 
-def begin_set_deletion(context: PlanningContext, store: Store, old: StoreSet) -> Job:
+def begin_set_deletion(
+    context: PlanningContext, store: Store, old: StoreSet, *, forced: bool = False
+) -> Job:
     """Takes the set from the gateways, and starts detaching its volume."""
-    put_set(context, store, old, draining=True, deleting=True)
+    put_set(context, store, old, draining=True, deleting=True, forced=forced)
     if (volume := context.records.volumes.get(old.volume)) is not None:
         begin_deletion(context, volume)
     return drain_job(context, store, old)
@@ -134,6 +136,8 @@ def _delete_set(context: PlanningContext, store: Store, old: StoreSet, job: Job)
     sets = tuple(each for each in store.settings.sets if each.id != old.id)
     put_settings(context, store, sets=sets)
     message = f"set {old.id} of object store {store.name} is removed"
+    if old.forced:
+        message += f" by force, without moving its files from {job.about}"
     context.event(Severity.INFO, "store-set-removed", store.id, message)
     context.end_job(job, message)
 
