@@ -4,7 +4,8 @@ first."""
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vastskyd.head.planning.leg_paths import choose_path, connect, is_spare
+from vastskyd.head.planning.actions import StopQueueing
+from vastskyd.head.planning.leg_paths import choose_path, connect, free_releases, is_spare
 from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name
 from vastskyd.model.cluster.records import Encryption, Layout, LegState
 from vastskyd.model.device_names import LegName, PathName
@@ -102,3 +103,9 @@ def test_write_is_never_retried_on_a_parallel_path(
         assert chosen.alive
         assert chosen in in_table or all(chosen.name.turn > one.name.turn for one in in_table)
         assert not is_spare(chosen, seen)
+
+
+def test_release_waits_for_a_batch_that_changes_a_leg_of_its_segment() -> None:
+    same, other, busy = (LegName(SPEC.id, n // 2, ExtentId(f"{n:016x}"), 1) for n in (0, 2, 1))
+    releases = [StopQueueing(same), StopQueueing(other)]
+    assert free_releases(releases, frozenset((busy,))) == [StopQueueing(other)]

@@ -160,6 +160,13 @@ MUTANTS = (
         f"{_AT_HEAD}::test_initialised_array_is_never_created_again",
     ),
     mutant(
+        "quorum-two-releases-at-once",
+        "two legs of a segment are dropped, each in reliance on the other",
+        "vastskyd/head/planning/leg_paths.py",
+        (" if release.name.segment not in segments]", "]"),
+        "tests/head/test_leg_paths.py::test_release_waits_for_a_batch_that_changes_a_leg_of_its_segment",
+    ),
+    mutant(
         "quorum-stale-steps-unsaid",
         "a head reports the newest revision while steps of an older one are running",
         "vastskyd/head/service.py",

@@ -13,9 +13,8 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
-import msgspec
-
 from vastskyd.head.planning.actions import Connect
+from vastskyd.head.request_timeouts import Connection
 from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
 from vastskyd.model.errors import InvalidError, OlderReleaseError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
@@ -23,7 +22,7 @@ from vastskyd.model.protocol.peer_requests import EndPaths, Flushed, FlushPaths
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
-from vastskyd.ports.transport import REQUEST_TIMEOUT_S, Initiator, LegPath
+from vastskyd.ports.transport import Initiator, LegPath
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -53,20 +52,8 @@ class _Attempt:
     message: str = ""
 
 
-# The request timeout grows up to this limit. Otherwise a disk that needs longer than the default
-# for every request would be retried for ever.
-_TIMEOUT_MAX_S = 48
-_LASTED_S = 60.0
-
 # An extent and its epoch.
 _LegKey = tuple[ExtentId, int]
-
-
-class _Made(msgspec.Struct, frozen=True):
-    """When a leg was last connected, and the request timeout of that connection."""
-
-    at_s: float
-    timeout_s: int
 
 
 class Connections:
@@ -92,7 +79,7 @@ class Connections:
         self._clock = clock
         self._changed = changed
         self._attempts: dict[_LegKey, _Attempt] = {}
-        self._made: dict[_LegKey, _Made] = {}
+        self.made: dict[_LegKey, Connection] = {}
         self._lost: set[PathName] = set()
         self._asking: defaultdict[NodeId, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(_ASKED_AT_ONCE)
@@ -124,16 +111,17 @@ class Connections:
         """Stops the attempts to connect any other extents or epochs."""
         for key in [key for key in self._attempts if key not in extents]:
             self._attempts.pop(key).task.cancel()
-        self._made = {key: made for key, made in self._made.items() if key in extents}
+        self.made = {key: made for key, made in self.made.items() if key in extents}
 
-    def begin(self, action: Connect) -> None:
+    def begin(self, action: Connect, timeout_s: int) -> None:
+        """Starts an attempt with this request timeout, unless one is running."""
         key = (action.extent, action.epoch)
         before = self._attempts.get(key)
         if before is not None and not before.task.done():
             return
-        attempt = self._attempts[key] = _Attempt(
-            asyncio.create_task(self._connect(key, action), name=f"connect {action.extent}")
-        )
+        connect = self._connect(key, action, timeout_s)
+        task = asyncio.create_task(connect, name=f"connect {action.extent}")
+        attempt = self._attempts[key] = _Attempt(task)
         if before is not None:
             attempt.failures, attempt.message = before.failures, before.message
 
@@ -147,10 +135,10 @@ class Connections:
             return pause_s
         return math.ceil((now_s + pause_s) / _ROUND_S) * _ROUND_S - now_s
 
-    async def _connect(self, key: _LegKey, action: Connect) -> None:
+    async def _connect(self, key: _LegKey, action: Connect, timeout_s: int) -> None:
         try:
             if not await self._is_connected(action):
-                await self._connect_once(action)
+                await self._connect_once(action, timeout_s)
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             error = as_vastsky_error(f"leg {action.extent}", raised)
             attempt = self._attempts.get(key)
@@ -176,7 +164,7 @@ class Connections:
             for path in await self._initiator.paths()
         )
 
-    async def _connect_once(self, action: Connect) -> None:
+    async def _connect_once(self, action: Connect, timeout_s: int) -> None:
         address, cache = await self._end_paths(action)
         if lost := {path for path in action.cached if path.cache != cache}:
             log.warning("leg %s: its disk may have lost unflushed writes", action.extent)
@@ -186,7 +174,7 @@ class Connections:
         by_answer = sorted(action.endpoints, key=lambda endpoint: endpoint.address != address)
         for endpoint in by_answer:
             try:
-                await self._connect_by(endpoint, action, cache)
+                await self._connect_by(endpoint, action, cache, timeout_s)
             except UnreachableError:
                 if endpoint is by_answer[-1]:
                     raise
@@ -220,16 +208,10 @@ class Connections:
                     return address, cache if _CACHE_ID.fullmatch(cache) else ""
         return "", ""
 
-    def _timeout_s(self, key: _LegKey, *, switches: bool) -> int:
-        """Returns the request timeout. It doubles if the last connection was short-lived."""
-        last = self._made.get(key)
-        if last is None or self._clock.monotonic_s() - last.at_s >= _LASTED_S:
-            return REQUEST_TIMEOUT_S
-        return last.timeout_s if switches else min(_TIMEOUT_MAX_S, 2 * last.timeout_s)
-
-    async def _connect_by(self, endpoint: Endpoint, action: Connect, cache: str) -> None:
+    async def _connect_by(
+        self, endpoint: Endpoint, action: Connect, cache: str, timeout_s: int
+    ) -> None:
         key, network = (action.extent, action.epoch), endpoint.network
-        timeout_s = self._timeout_s(key, switches=action.switches)
         source = self._addresses[network] if network < len(self._addresses) else ""
         path = PathName(action.extent, action.epoch, network, action.turn, cache)
         await self._initiator.connect(
@@ -241,4 +223,4 @@ class Connections:
             source,
             timeout_s,
         )
-        self._made[key] = _Made(self._clock.monotonic_s(), timeout_s)
+        self.made[key] = Connection(action.server, self._clock.monotonic_s(), timeout_s)

@@ -1,10 +1,12 @@
 """Decides when a leg without a working path counts as failed."""
 
+import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 import msgspec
 
+from vastskyd.head.planning.actions import Connect
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
@@ -12,13 +14,19 @@ from vastskyd.head.planning.observed import (
     kernel_name,
     member_state,
 )
+from vastskyd.head.request_timeouts import (
+    TIMEOUT_MAX_S,
+    Connection,
+    longest_by_host,
+    timeout_of_others_s,
+)
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.md import MemberState
-from vastskyd.ports.transport import LegPath
+from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
 
 # A second I/O error within this time, over a new connection, is blamed on the disk.
 _STRIKE_MEMORY_S = 60.0
@@ -30,9 +38,10 @@ _VERDICT_S = 7.0
 _ASSEMBLY_S = 30.0
 # For legs on hosts in maintenance, which are expected to be switched off.
 _MAINTENANCE_TIMEOUT_S = 0.5
-# A path that fails again within this time does not count as recovered: it only lasted until the
-# next request timed out.
-_STEADY_S = 5.0
+# A path counts as recovered this long after a resubmitted request would have timed out.
+_STEADY_S = 2.0
+# A slow disk must complete its old requests before it gets a new connection.
+_DRAIN_FACTOR = 3
 # A parity leg that returns after it was dropped is rebuilt whole, so it gets more leg timeouts.
 _PARITY_FACTOR = 6
 _PARITY_MAX_S = 30.0
@@ -42,17 +51,22 @@ _PARITY_MAX_S = 30.0
 class _Watched:
     """The history of a leg's paths.
 
-    `since_s` is when the leg lost its last stable path, and `back_s` when it got a path again.
-    `losses` counts how often such a new path was lost. `dead` holds the connections whose requests
-    were aborted. `refused`: md has just failed the leg although it has a path, so its disk returned
+    `since_s` is when the leg lost its last stable path, `lost_s` when it lost its latest one, and
+    `steady_s` when its current one becomes stable. `expires_s` is when it fails without a path.
+    `flaps`: it has failed although it got new paths. `dead` holds the connections whose requests
+    were aborted.
+
+    `refused`: md has just failed the leg although it has a path, so its disk returned
     an error. That error is remembered from `refused_s` until the leg has been in sync again for a
     while. `write_back` is the mode that was requested for its path, and `has_failed` says that a
     request has failed in that mode. `aborted`: md failed it during a rebuild from a single leg.
     """
 
     since_s: float | None = None
-    back_s: float | None = None
-    losses: int = 0
+    lost_s: float = 0.0
+    steady_s: float | None = None
+    expires_s: float = 0.0
+    flaps: bool = False
     struck_s: float | None = None
     broken: bool = False
     tried_s: float = 0.0
@@ -64,6 +78,9 @@ class _Watched:
     write_back: bool = False
     has_failed: bool = False
     aborted: bool = False
+
+    def settle(self) -> None:
+        self.since_s, self.steady_s, self.expires_s, self.flaps = None, None, 0.0, False
 
 
 class Watching(msgspec.Struct, frozen=True):
@@ -90,6 +107,9 @@ class LegMonitor:
         self._watched: dict[tuple[ExtentId, int], _Watched] = {}
         self._in_maintenance: frozenset[ExtentId] = frozenset()
         self._with_parity: frozenset[ExtentId] = frozenset()
+        self._made: Mapping[tuple[ExtentId, int], Connection] = {}
+        self._others_s: dict[ExtentId, float] = {}
+        self._disconnected_s: dict[ExtentId, float] = {}
 
     @property
     def calm(self) -> bool:
@@ -104,16 +124,23 @@ class LegMonitor:
             return max(self.leg_timeout_s, min(_PARITY_FACTOR * self.leg_timeout_s, _PARITY_MAX_S))
         return self.leg_timeout_s
 
+    def request_timeout_s(self, action: Connect) -> int:
+        """Returns the request timeout of a leg's next connection. Call it after `look`."""
+        last = self._made.get((action.extent, action.epoch))
+        if last is None or action.extent not in self._disconnected_s:
+            return REQUEST_TIMEOUT_S if last is None else last.timeout_s
+        wanted_s = last.next_timeout_s(self._disconnected_s[action.extent], 2 * self.leg_timeout_s)
+        # An administrator who lets legs wait longer also accepts slower requests.
+        allowed_s = max(REQUEST_TIMEOUT_S, self._timeout_s(action.extent) / 3)
+        return int(min(wanted_s, max(allowed_s, self._others_s.get(action.extent, math.inf))))
+
     def next_s(self, now_s: float) -> float:
         """Returns the next time at which a leg's timeout expires."""
         ends = (
             end_s
-            for (extent, _), watched in self._watched.items()
+            for watched in self._watched.values()
             if watched.since_s is not None and not watched.broken
-            for end_s in (
-                watched.since_s + self._timeout_s(extent),
-                (watched.back_s or 0.0) + _STEADY_S,
-            )
+            for end_s in (watched.expires_s, watched.steady_s or 0.0)
         )
         return min((end_s for end_s in ends if end_s > now_s), default=float("inf"))
 
@@ -122,10 +149,13 @@ class LegMonitor:
         observed: ObservedDevices,
         desired: HeadDesiredState,
         now_s: float,
-        lost_caches: frozenset[PathName] = frozenset(),
+        lost_caches: frozenset[PathName],
+        made: Mapping[tuple[ExtentId, int], Connection],
     ) -> Watching:
         """Updates the history from the current observation, and returns the resulting decisions.
-        `lost_caches` are the connections whose unflushed writes may be lost."""
+        `lost_caches` are the connections whose unflushed writes may be lost, and `made` has the
+        latest connection of each extent and epoch."""
+        self._made = made
         paths = {kernel_name(path.device): path for path in observed.paths}
         self._watched = {
             key: watched
@@ -140,7 +170,6 @@ class LegMonitor:
         self._with_parity = _with_parity(desired)
         self._in_maintenance = _in_maintenance(desired) - alone - last
         for extent, leg in observed.legs.items():
-            patience_s = self._timeout_s(extent)
             watched = self._watched.setdefault((extent, leg.name.epoch), _Watched())
             if (lost := _lost_cache(watched, leg, observed, lost_caches)) is not None:
                 failures[extent] = lost
@@ -163,12 +192,10 @@ class LegMonitor:
                 # An indispensable leg never counts as broken, only as unreachable.
                 why = "its server returns I/O errors"
                 failures[extent] = LegFailure(extent not in last, why)
-            elif watched.since_s is not None and now_s >= watched.since_s + patience_s:
-                if watched.back_s is None:
-                    why = f"no path for {patience_s:g} s or longer"
-                    failures[extent] = LegFailure(False, why)
-                elif watched.losses:
-                    failures[extent] = LegFailure(False, "its requests time out repeatedly")
+        self._compare(desired, observed, unassembled, now_s)
+        for key, watched in self._watched.items():
+            if why := self._overdue(key, watched, now_s):
+                failures.setdefault(key[0], LegFailure(False, why))
         for spec in desired.volumes:
             for segment in spec.active_segments():
                 for wanted in segment.all_legs():
@@ -176,6 +203,47 @@ class LegMonitor:
                         was_lost = wanted.extent in failures and failures[wanted.extent].cache_lost
                         failures[wanted.extent] = LegFailure(True, "its disk is lost", was_lost)
         return Watching(failures, tuple(cut), tuple(revive))
+
+    def _compare(
+        self,
+        desired: HeadDesiredState,
+        observed: ObservedDevices,
+        unassembled: frozenset[ExtentId],
+        now_s: float,
+    ) -> None:
+        """Notes when legs have lost their paths, and how well their segments' other legs do."""
+        before, self._disconnected_s, self._others_s = self._disconnected_s, {}, {}
+        steady = {key[0] for key, watched in self._watched.items() if watched.since_s is None}
+        hosts = longest_by_host(self._made.values())
+        for spec in desired.volumes:
+            for segment in spec.active_segments():
+                for extent in {leg.extent for leg in segment.all_legs()} - steady:
+                    if not observed.live_paths(extent, spec.epoch):
+                        self._disconnected_s[extent] = before.get(extent, now_s)
+                    others_s = timeout_of_others_s(segment, extent, steady, hosts)
+                    if others_s is not None and extent not in unassembled:
+                        self._others_s[extent] = others_s
+
+    def _overdue(self, key: tuple[ExtentId, int], watched: _Watched, now_s: float) -> str:
+        """Returns why the leg has had no stable path for too long, or an empty string. If the other
+        legs are slow too, each new path with a longer request timeout restarts the timer."""
+        if watched.since_s is None:
+            return ""
+        made, patience_s = self._made.get(key), self._timeout_s(key[0])
+        gets_longer = (
+            made is not None
+            and made.may_have_timed_out(watched.lost_s)
+            and made.timeout_s < min(TIMEOUT_MAX_S, self._others_s.get(key[0], 0))
+        )
+        if gets_longer:
+            watched.expires_s = watched.lost_s + _DRAIN_FACTOR * patience_s
+        elif made is None or made.began_s <= watched.lost_s or not watched.expires_s:
+            watched.expires_s = watched.since_s + patience_s  # else it has just been connected
+        has_expired = watched.steady_s is None and now_s >= watched.expires_s
+        watched.flaps |= has_expired and watched.lost_s > watched.since_s
+        if watched.flaps:
+            return "its requests time out repeatedly"
+        return f"no path for {patience_s:g} s or longer" if has_expired else ""
 
     def to_suspend(
         self, observed: ObservedDevices, desired: HeadDesiredState, now_s: float
@@ -212,17 +280,18 @@ class LegMonitor:
             write_back = any(paths[name].name.cache for name in live)
             if write_back is not watched.write_back:  # the old path was ended on purpose
                 watched.write_back = write_back
-                watched.since_s, watched.back_s, watched.losses = None, None, 0
-            if watched.since_s is not None and watched.back_s is None:
-                watched.back_s = now_s
-            if watched.back_s is not None and now_s >= watched.back_s + _STEADY_S:
-                watched.since_s, watched.back_s, watched.losses = None, None, 0
+                watched.settle()
+            if watched.since_s is not None and watched.steady_s is None:
+                made = self._made.get((leg.name.extent, leg.name.epoch))
+                timeout_s = REQUEST_TIMEOUT_S if made is None else made.timeout_s
+                watched.steady_s = now_s + timeout_s + _STEADY_S
+            if watched.steady_s is not None and now_s >= watched.steady_s:
+                watched.settle()
             return cut
         if watched.since_s is None:
-            watched.since_s = now_s
-        if watched.back_s is not None:
-            watched.back_s = None
-            watched.losses += 1
+            watched.since_s = watched.lost_s = now_s
+        if watched.steady_s is not None:
+            watched.steady_s, watched.lost_s = None, now_s
         if not live or not leg.queues_io:
             return cut
         struck = watched.struck_s

@@ -30,7 +30,7 @@ from vastskyd.head.planning.actions import (
 )
 from vastskyd.head.planning.assembly import Plan, plan_volume
 from vastskyd.head.planning.encryption import MapCrypt
-from vastskyd.head.planning.leg_paths import legs_changed, new_paths
+from vastskyd.head.planning.leg_paths import free_releases, legs_changed, new_paths
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
 from vastskyd.head.planning.pool_actions import CloneOverflowError
@@ -39,6 +39,7 @@ from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.scrubber import Scrubber
+from vastskyd.head.sync_settings import SyncSettings
 from vastskyd.head.use_servers import UseExports
 from vastskyd.head.uses import Uses
 from vastskyd.head.volume_server import VolumeServer
@@ -46,7 +47,6 @@ from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
 from vastskyd.model.cluster.object_services import GatewayReport
-from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import BusyError, LateError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
@@ -68,17 +68,6 @@ DEAD_AFTER_S = 6.0
 _TICK_S = 1.0
 # Clocks are rounded, and a pause of zero would repeat the pass at once.
 _REST_MIN_S = 0.01
-# Journals are small, and a failover waits for their resync.
-_JOURNAL_RATES_KIB_S = (200_000, 200_000)
-# Bursts of writes then find their regions still marked. md also updates the progress of a sync at
-# this interval (bitmap_cond_end_sync in drivers/md/md-bitmap.c), so a sync gets md's default.
-_BITMAP_DELAY_S, _SYNC_BITMAP_DELAY_S = 60, 5
-
-
-class _SyncSettings(msgspec.Struct, frozen=True):
-    min_kib_s: int
-    max_kib_s: int
-    bitmap_delay_s: int
 
 
 class _Act(msgspec.Struct, frozen=True):
@@ -137,7 +126,7 @@ class HeadRole:
         self._waits = LegWaits()
         self._users: dict[VolumeId, tuple[str, ...]] = {}
         self._snapshot_users: dict[VolumeId, tuple[str, ...]] = {}
-        self._rates: dict[str, _SyncSettings] = {}
+        self._syncs = SyncSettings(kernel.md)
         self._problems: dict[VolumeId, VastskyError] = {}
         self._plan: dict[VolumeId, Memo[..., Plan]] = {}
         self._desired: HeadDesiredState | None = None
@@ -188,7 +177,7 @@ class HeadRole:
     def rest_s(self, most_s: float) -> float:
         """Returns the seconds until the next pass, unless `changed` is called earlier."""
         if self._acts or self._background or self._scrubber.busy or self._uses.busy or self._copies:
-            return min(most_s, _TICK_S)
+            most_s = min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
         timers = (self._waits, self._monitor, self._server)
         left_s = min(each.next_s(now_s) for each in timers) - now_s
@@ -269,7 +258,8 @@ class HeadRole:
     ) -> Mapping[VolumeId, Plan]:
         """Plans every volume and starts its next actions. Returns the plans."""
         lost = self._connections.lost_caches(observed.paths)
-        seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost)
+        made = self._connections.made
+        seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost, made)
         for device in seen.cut:
             self._cut(device)
         for leg in seen.revive:
@@ -282,9 +272,9 @@ class HeadRole:
         for volume, plan in plans.items():
             self._begin(volume, plan.actions, revision)
             if volume in busy:
-                self._restore_paths(volume, plan.actions, observed)
+                self._unblock(volume, plan, observed)
         self._clear_orphans(desired, observed, seen.failures, revision)
-        await self._set_rates(desired, observed)
+        await self._syncs.apply(desired, observed)
         self._scrubber.look(desired, observed)
         return plans
 
@@ -417,7 +407,7 @@ class HeadRole:
         batch: list[DeviceAction] = []
         for action in actions:
             if isinstance(action, Connect):
-                self._connections.begin(action)
+                self._connections.begin(action, self._monitor.request_timeout_s(action))
             elif isinstance(action, Disconnect):
                 self._cut(action.device)
             else:
@@ -427,13 +417,12 @@ class HeadRole:
             exposes = any(map(_exposes, batch))
             self._acts[volume] = _Act(task, revision, legs_changed(batch), exposes)
 
-    def _restore_paths(
-        self, volume: VolumeId, actions: tuple[Action, ...], observed: ObservedDevices
-    ) -> None:
-        """Gives legs their new paths while the volume's last batch is still running, because that
-        may be waiting for I/O that the legs have queued."""
+    def _unblock(self, volume: VolumeId, plan: Plan, observed: ObservedDevices) -> None:
+        """Releases legs, or gives them their new paths, while the volume's last batch is still
+        running, because that may be waiting for I/O that the legs have queued."""
         act = self._acts[volume]
-        if batch := new_paths(actions, observed, act.legs):
+        paths = new_paths(plan.actions, observed, act.legs)
+        if batch := [*free_releases(plan.releases, act.legs), *paths]:
             task = asyncio.create_task(self._act_beside(act, volume, batch), name=f"paths {volume}")
             legs = act.legs | legs_changed(batch)
             self._acts[volume] = msgspec.structs.replace(act, task=task, legs=legs)
@@ -457,7 +446,7 @@ class HeadRole:
                 await action.run(self._kernel)
                 acted = True
                 if isinstance(action, CreateArray | AssembleArray | StartParity):
-                    self._rates.clear()  # the array may have the name of an earlier one
+                    self._syncs.forget()  # the array may have the name of an earlier one
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             error = as_vastsky_error(f"volume {volume}", raised)
             before = self._problems.get(volume)
@@ -522,23 +511,6 @@ class HeadRole:
             self._cut(action.device)
         for volume, actions in plan_stale_devices(observed).items():
             self._begin(volume, actions, revision)
-
-    async def _set_rates(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
-        usual = (desired.sync_rate_min_kib_s, desired.sync_rate_max_kib_s)
-        arrays = {
-            array.device: _SyncSettings(
-                *(_JOURNAL_RATES_KIB_S if is_journal(number) else usual),
-                _BITMAP_DELAY_S if array.sync_action == "idle" else _SYNC_BITMAP_DELAY_S,
-            )
-            for (_, number), array in observed.arrays.items()
-            if array.running
-        }
-        self._rates = {device: r for device, r in self._rates.items() if device in arrays}
-        for device, settings in sorted(arrays.items()):
-            if self._rates.get(device) != settings:
-                await self._kernel.md.set_sync_rate(device, settings.min_kib_s, settings.max_kib_s)
-                await self._kernel.md.set_bitmap_delay(device, settings.bitmap_delay_s)
-                self._rates[device] = settings
 
     # --- volumes with users -------------------------------------------------------------
 

@@ -18,6 +18,7 @@ from vastskyd.head.planning.actions import (
     MoveVolume,
     RenameVolume,
     SetUpMultipath,
+    StopQueueing,
     UnmapLeg,
 )
 from vastskyd.head.planning.encryption import plan_unencrypted_device, plan_volume_crypt
@@ -62,10 +63,12 @@ from vastskyd.ports.transport import LegPath
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """A volume's next actions, and its status to report now: None if it has no devices left."""
+    """A volume's next actions, and its status to report now: None if it has no devices left.
+    `releases` are the first actions: they fail the queued I/O of legs that are being dropped."""
 
     actions: tuple[Action, ...]
     status: VolumeStatus | None
+    releases: tuple[StopQueueing, ...] = ()
 
     @property
     def is_done(self) -> bool:
@@ -79,20 +82,20 @@ class Plan(msgspec.Struct, frozen=True):
         status = msgspec.structs.replace(
             self.status, message=error.message, error_code=error.code, hint=error.hint
         )
-        return Plan(self.actions, status)
+        return msgspec.structs.replace(self, status=status)
 
     def with_snapshot_users(self, users: tuple[str, ...]) -> "Plan":
         if self.status is None or self.status.pool is None:
             return self
         pool = msgspec.structs.replace(self.status.pool, users=users)
-        return Plan(self.actions, msgspec.structs.replace(self.status, pool=pool))
+        return msgspec.structs.replace(self, status=msgspec.structs.replace(self.status, pool=pool))
 
     def detaching(self) -> "Plan":
         """Returns the plan with a status that says that the volume is being detached."""
         if self.status is None:
             return self
         status = msgspec.structs.replace(self.status, condition=VolumeCondition.DETACHING)
-        return Plan(self.actions, status)
+        return msgspec.structs.replace(self, status=status)
 
     def assembling(self, message: str) -> "Plan":
         """Returns the plan with a status that says that the volume is not ready yet."""
@@ -100,7 +103,7 @@ class Plan(msgspec.Struct, frozen=True):
             return self
         condition = VolumeCondition.ASSEMBLING
         status = msgspec.structs.replace(self.status, condition=condition, message=message)
-        return Plan(self.actions, status)
+        return msgspec.structs.replace(self, status=status)
 
 
 def plan_volume(
@@ -130,8 +133,7 @@ def plan_volume(
     by_index = {journal.spec.index: journal for journal in journals}
     draft = Draft(spec, observed, failures, awaited, journals=by_index)
     # Journals come first, since a command to a parity array waits for its journal.
-    for segment in (*journals, *segments):
-        SEGMENT_LAYOUTS[spec.layout_of(segment.spec)].drop_legs(draft, segment)
+    releases = _drop_legs(draft, (*journals, *segments))
     if not spec.attached:
         return _plan_detach(draft, segments, users)
     targets = _run_segments(draft, segments)
@@ -152,7 +154,19 @@ def plan_volume(
         status = msgspec.structs.replace(status, size_bytes=size_bytes)
     if spec.pool is not None:
         status = msgspec.structs.replace(status, pool=report_of(draft))
-    return Plan(tuple(draft.actions), _with_changes(status, targets, observed))
+    return Plan(tuple(draft.actions), _with_changes(status, targets, observed), releases)
+
+
+def _drop_legs(draft: Draft, segments: tuple[ObservedSegment, ...]) -> tuple[StopQueueing, ...]:
+    """Plans the drops, and returns their releases. These come first, because commands to md are
+    slow, and may wait for the I/O that another segment's leg has queued."""
+    for segment in segments:
+        SEGMENT_LAYOUTS[draft.spec.layout_of(segment.spec)].drop_legs(draft, segment)
+    observed = draft.observed
+    stops = (action for action in draft.actions if isinstance(action, StopQueueing))
+    releases = tuple(stop for stop in stops if not observed.works(observed.legs[stop.name.extent]))
+    draft.actions.sort(key=lambda action: action not in releases)
+    return releases
 
 
 def _plan_detach(draft: Draft, segments: list[ObservedSegment], users: tuple[str, ...]) -> Plan:

@@ -83,6 +83,13 @@ def legs_changed(actions: Iterable[Action]) -> frozenset[LegName]:
     return frozenset(action.name for action in actions if isinstance(action, kinds))
 
 
+def free_releases(releases: Iterable[StopQueueing], busy: frozenset[LegName]) -> list[StopQueueing]:
+    """Returns the releases that may run while the legs `busy` are being changed. Each was planned
+    on the assumption that the segment keeps its other legs."""
+    segments = {name.segment for name in busy}
+    return [release for release in releases if release.name.segment not in segments]
+
+
 def new_paths(
     actions: tuple[Action, ...], observed: ObservedDevices, busy: frozenset[LegName]
 ) -> list[DeviceAction]:

@@ -251,6 +251,13 @@ class FakeArray(Block):
                 self._poke()
         return None
 
+    async def drain(self) -> None:
+        """Waits for the writes in flight, as md does before it adds a member (drivers/md/md.c,
+        md_ioctl_need_suspend)."""
+        done = self._writes + self._in_flight
+        while self._writes < done:
+            await self._held_changed.wait()
+
     def _is_suspended(self, grain: int) -> bool:
         return grain in range(*self.held)
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
 
+from vastskyd.kernel.md.arrays import MDADM_TIMEOUT_S
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
@@ -239,7 +240,7 @@ class FakeMd:
             if array.level > 1 and array.free_slot() is None:
                 raise BusyError(f"{device} has no free slot")
             work = self._add(array, block, fresh)
-            await self._kernel.call(f"add {leg} to {device}", work, CALL_TIMEOUT_S, a_process=True)
+            await self._kernel.call(f"add {leg} to {device}", work, MDADM_TIMEOUT_S, a_process=True)
 
     async def _add(self, array: FakeArray, block: Block, fresh: bool) -> None:
         """Adds a leg as mdadm does. If mdadm is killed midway, the array stays frozen."""
@@ -266,6 +267,7 @@ class FakeMd:
             number, by_bitmap, todo = max(used, default=-1) + 1, False, array.all_bits()
         state = MemberState.SPARE if slot is None else MemberState.RECOVERING
         member = Member(block, number, slot, state, todo, by_bitmap)
+        await array.drain()
         await array.locked(partial(array.join, member))
         if isinstance(array, Raid1Array):
             member.todo |= array.needed

@@ -1,0 +1,83 @@
+"""One slow or hung disk is dropped in time; uniformly slow disks keep their legs.
+
+A simulated write accesses its disk twice, so it takes twice the latency.
+"""
+
+import asyncio
+
+import pytest
+
+from tests.sim.fixtures.hosts import SlowStep
+from tests.sim.fixtures.pauses import STORES, Writers, measure
+from tests.tiers import long_except
+from vastskyd.model.units import MIB
+
+KINDS = ("two", "three", "raid5")
+
+
+@pytest.mark.parametrize("latency_s", long_except([1.4, 1.55, 2.5, 3.5], 2.5))
+def test_uniformly_slow_disks_keep_their_legs(latency_s: float) -> None:
+    async def body(writers: Writers) -> None:
+        await asyncio.sleep(70)
+        await writers.start()
+        writers.slow_down(latency_s, *STORES)
+        await asyncio.sleep(150)
+        assert writers.longest_s() < 30 * latency_s
+        assert not await writers.lost_legs()
+
+    measure(body, KINDS)
+
+
+@pytest.mark.parametrize("interval_s", long_except([2, 7, 13, 30], 13))
+@pytest.mark.parametrize("all_hosts", long_except([False, True], False))
+def test_lost_connections_do_not_prolong_a_later_hang(interval_s: int, all_hosts: bool) -> None:
+    async def body(writers: Writers) -> None:
+        world, host = writers.cluster.world, writers.hosts_of("two-0")[0]
+        await writers.start(pause_s=2)
+        for _ in range(5):
+            for each in STORES if all_hosts else (host,):
+                world.hosts[each].kill_export_server(writers.cluster.state().nodes["h1"].id)
+            await asyncio.sleep(interval_s)
+        await writers.cluster.until("redundant", 60, lambda: writers.cluster.redundant("two-0"))
+        await asyncio.sleep(30)
+        writers.reset()
+        writers.slow_down(600, host)
+        await asyncio.sleep(60)
+        assert writers.longest_s() < (30 if all_hosts else 9)
+
+    measure(body, ["two"])
+
+
+@pytest.mark.parametrize("after_s", long_except([0, 1, 2, 4], 1))
+def test_leg_is_released_while_md_waits_to_add_another(after_s: int) -> None:
+    """md adds a member only when no write is in flight, and those wait for the crashed host."""
+
+    async def body(writers: Writers) -> None:
+        cluster = writers.cluster
+        returns, crashes, _ = writers.hosts_of("three-0")
+        await writers.start(pause_s=0.1)
+        cluster.world.power_cut(returns)
+        await asyncio.sleep(15)
+        writers.reset()
+        cluster.world.power_cut(crashes)
+        await asyncio.sleep(after_s)
+        cluster.power_on(returns)
+        await asyncio.sleep(40)
+        assert writers.longest_s() < 7
+        cluster.power_on(crashes)
+        await writers.verify()
+
+    measure(body, ["three"])
+
+
+def test_segments_are_released_before_md_is_told() -> None:
+    async def body(writers: Writers) -> None:
+        cluster = writers.cluster
+        name = await writers.add("three", size_bytes=160 * MIB)
+        cluster.world.plan = SlowStep("h1", "md.fail")
+        cluster.world.power_cut("s1")
+        async with asyncio.timeout(7):
+            writes = (cluster.checker.write("h1", name, grain) for grain in range(0, 160, 16))
+            assert all(await asyncio.gather(*writes))
+
+    measure(body, [])

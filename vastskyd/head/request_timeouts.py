@@ -1,0 +1,68 @@
+"""Chooses the request timeout of a leg's connection.
+
+A disk that needs longer than the timeout for every request would be retried for ever, so the
+timeout grows. But it also decides how long a hung disk pauses writes. It therefore grows only as
+far as the segment's other legs have needed it: a single slow disk is dropped instead.
+"""
+
+import math
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from vastskyd.model.cluster.records import LegState
+from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.state.desired_state import LegSpec, SegmentSpec
+from vastskyd.ports.transport import REQUEST_TIMEOUT_S
+
+TIMEOUT_MAX_S = 48
+_LASTED_S = 60.0
+
+
+class Connection(msgspec.Struct, frozen=True):
+    """A leg's latest connection."""
+
+    server: NodeId
+    began_s: float
+    timeout_s: int
+
+    def may_have_timed_out(self, lost_s: float) -> bool:
+        return lost_s - self.began_s >= self.timeout_s
+
+    def next_timeout_s(self, lost_s: float, delay_s: float) -> int:
+        """Returns the timeout that the next connection needs. It keeps doubling only if even a
+        resubmitted request has timed out, which the head notices within `delay_s`."""
+        if not self.may_have_timed_out(lost_s):
+            return self.timeout_s
+        if lost_s - self.began_s < self.timeout_s + delay_s:
+            return min(TIMEOUT_MAX_S, 2 * self.timeout_s)
+        if lost_s - self.began_s < _LASTED_S:
+            return max(self.timeout_s, 2 * REQUEST_TIMEOUT_S)
+        return REQUEST_TIMEOUT_S
+
+
+def longest_by_host(connections: Iterable[Connection]) -> dict[NodeId, int]:
+    by_timeout = sorted(connections, key=lambda each: each.timeout_s)
+    return {each.server: each.timeout_s for each in by_timeout}
+
+
+def other_legs(segment: SegmentSpec, extent: ExtentId) -> tuple[list[LegSpec], int]:
+    """Returns the other in-sync legs, and how many of them the segment needs."""
+    others = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC and leg.extent != extent]
+    return others, segment.parity.data_legs if segment.parity else 1
+
+
+def timeout_of_others_s(
+    segment: SegmentSpec, extent: ExtentId, steady: set[ExtentId], hosts: Mapping[NodeId, int]
+) -> float | None:
+    """Returns the timeout with which enough other legs keep up, or infinity if they do not. None if
+    none is remote: a local disk has no timeout, so it shows nothing."""
+    others, needed = other_legs(segment, extent)
+    timeouts = sorted(
+        hosts.get(leg.node, REQUEST_TIMEOUT_S) if leg.extent in steady else math.inf
+        for leg in others
+        if not leg.local
+    )
+    if not timeouts or len(others) < needed:
+        return None
+    return timeouts[max(1, needed - sum(leg.local for leg in others)) - 1]
