@@ -21,11 +21,28 @@ def test_uniformly_slow_disks_keep_their_legs(latency_s: float) -> None:
         await asyncio.sleep(70)
         await writers.start()
         writers.slow_down(latency_s, *STORES)
-        await asyncio.sleep(150)
-        assert writers.longest_s() < 30 * latency_s
+        await asyncio.sleep(60 * latency_s)
+        assert writers.longest_s() < 40 * latency_s
         assert not await writers.lost_legs()
 
     measure(body, KINDS)
+
+
+@pytest.mark.parametrize(("kind", "latency_s"), [("two", 3.5)])
+def test_slow_disk_does_not_pause_writes_continuously(kind: str, latency_s: float) -> None:
+    """Its reads may succeed, so that its leg can be added again."""
+
+    async def body(writers: Writers) -> None:
+        checker, host = writers.cluster.checker, writers.hosts_of(f"{kind}-0")[0]
+        await writers.start(pause_s=1)
+        writers.slow_down(latency_s, host)
+        await asyncio.sleep(300)
+        assert checker.acknowledged > 150
+        assert writers.longest_s() < 30
+        writers.slow_down(0, host)
+        await writers.verify()
+
+    measure(body, [kind])
 
 
 @pytest.mark.parametrize("interval_s", long_except([2, 7, 13, 30], 13))
@@ -43,7 +60,7 @@ def test_lost_connections_do_not_prolong_a_later_hang(interval_s: int, all_hosts
         writers.reset()
         writers.slow_down(600, host)
         await asyncio.sleep(60)
-        assert writers.longest_s() < (30 if all_hosts else 9)
+        assert writers.longest_s() < (30 if all_hosts else 12)
 
     measure(body, ["two"])
 

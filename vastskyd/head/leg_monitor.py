@@ -17,8 +17,10 @@ from vastskyd.head.planning.observed import (
 from vastskyd.head.request_timeouts import (
     TIMEOUT_MAX_S,
     Connection,
+    Loss,
     longest_by_host,
     timeout_of_others_s,
+    tolerated_s,
 )
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import LegState
@@ -109,7 +111,7 @@ class LegMonitor:
         self._with_parity: frozenset[ExtentId] = frozenset()
         self._made: Mapping[tuple[ExtentId, int], Connection] = {}
         self._others_s: dict[ExtentId, float] = {}
-        self._disconnected_s: dict[ExtentId, float] = {}
+        self._lost: dict[ExtentId, Loss] = {}
 
     @property
     def calm(self) -> bool:
@@ -124,15 +126,13 @@ class LegMonitor:
             return max(self.leg_timeout_s, min(_PARITY_FACTOR * self.leg_timeout_s, _PARITY_MAX_S))
         return self.leg_timeout_s
 
-    def request_timeout_s(self, action: Connect) -> int:
-        """Returns the request timeout of a leg's next connection. Call it after `look`."""
-        last = self._made.get((action.extent, action.epoch))
-        if last is None or action.extent not in self._disconnected_s:
+    def request_timeout_s(self, action: Connect, now_s: float) -> int | None:
+        """Returns the request timeout of a leg's next connection, or None while a leg that is too
+        slow must stay out. Call it after `look`."""
+        last, lost = self._made.get((action.extent, action.epoch)), self._lost.get(action.extent)
+        if last is None or lost is None:
             return REQUEST_TIMEOUT_S if last is None else last.timeout_s
-        wanted_s = last.next_timeout_s(self._disconnected_s[action.extent], 2 * self.leg_timeout_s)
-        # An administrator who lets legs wait longer also accepts slower requests.
-        allowed_s = max(REQUEST_TIMEOUT_S, self._timeout_s(action.extent) / 3)
-        return int(min(wanted_s, max(allowed_s, self._others_s.get(action.extent, math.inf))))
+        return last.next_timeout_s(lost, now_s, 2 * self.leg_timeout_s)
 
     def next_s(self, now_s: float) -> float:
         """Returns the next time at which a leg's timeout expires."""
@@ -211,18 +211,21 @@ class LegMonitor:
         unassembled: frozenset[ExtentId],
         now_s: float,
     ) -> None:
-        """Notes when legs have lost their paths, and how well their segments' other legs do."""
-        before, self._disconnected_s, self._others_s = self._disconnected_s, {}, {}
+        """Notes when legs have lost their connections, and how well the other legs do."""
+        before, self._lost, self._others_s = self._lost, {}, {}
         steady = {key[0] for key, watched in self._watched.items() if watched.since_s is None}
         hosts = longest_by_host(self._made.values())
         for spec in desired.volumes:
             for segment in spec.active_segments():
-                for extent in {leg.extent for leg in segment.all_legs()} - steady:
-                    if not observed.live_paths(extent, spec.epoch):
-                        self._disconnected_s[extent] = before.get(extent, now_s)
+                for leg in (leg for leg in segment.all_legs() if leg.extent not in steady):
+                    extent, limit_s = leg.extent, math.inf
                     others_s = timeout_of_others_s(segment, extent, steady, hosts)
                     if others_s is not None and extent not in unassembled:
                         self._others_s[extent] = others_s
+                        limit_s = max(others_s, tolerated_s(segment, self._timeout_s(extent)))
+                    if not observed.live_paths(extent, spec.epoch):
+                        at_s = before[extent].at_s if extent in before else now_s
+                        self._lost[extent] = Loss(at_s, limit_s, leg.state is LegState.IN_SYNC)
 
     def _overdue(self, key: tuple[ExtentId, int], watched: _Watched, now_s: float) -> str:
         """Returns why the leg has had no stable path for too long, or an empty string. If the other
@@ -230,13 +233,11 @@ class LegMonitor:
         if watched.since_s is None:
             return ""
         made, patience_s = self._made.get(key), self._timeout_s(key[0])
-        gets_longer = (
-            made is not None
-            and made.may_have_timed_out(watched.lost_s)
-            and made.timeout_s < min(TIMEOUT_MAX_S, self._others_s.get(key[0], 0))
-        )
-        if gets_longer:
-            watched.expires_s = watched.lost_s + _DRAIN_FACTOR * patience_s
+        others_s = self._others_s.get(key[0], 0)
+        timed_out = made is not None and made.may_have_timed_out(watched.lost_s)
+        if made and timed_out and made.timeout_s < min(TIMEOUT_MAX_S, others_s):
+            drain_s = min(others_s, _DRAIN_FACTOR * patience_s)
+            watched.expires_s = watched.lost_s + max(patience_s, drain_s)
         elif made is None or made.began_s <= watched.lost_s or not watched.expires_s:
             watched.expires_s = watched.since_s + patience_s  # else it has just been connected
         has_expired = watched.steady_s is None and now_s >= watched.expires_s
@@ -276,18 +277,21 @@ class LegMonitor:
         dead = frozenset(name for name in leg.paths if name in paths and name not in live)
         ended, watched.dead = watched.dead, dead
         cut = [paths[name].device for name in sorted(dead - ended)]
+        made = self._made.get((leg.name.extent, leg.name.epoch))
         if any(name not in leg.failed for name in live):
             write_back = any(paths[name].name.cache for name in live)
             if write_back is not watched.write_back:  # the old path was ended on purpose
                 watched.write_back = write_back
                 watched.settle()
             if watched.since_s is not None and watched.steady_s is None:
-                made = self._made.get((leg.name.extent, leg.name.epoch))
                 timeout_s = REQUEST_TIMEOUT_S if made is None else made.timeout_s
                 watched.steady_s = now_s + timeout_s + _STEADY_S
             if watched.steady_s is not None and now_s >= watched.steady_s:
                 watched.settle()
             return cut
+        lasted_s = now_s - made.began_s if made and watched.steady_s else 0.0
+        if made and REQUEST_TIMEOUT_S + _STEADY_S <= lasted_s < made.timeout_s:
+            watched.settle()  # it was stable, and no request can have timed out
         if watched.since_s is None:
             watched.since_s = watched.lost_s = now_s
         if watched.steady_s is not None:

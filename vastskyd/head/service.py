@@ -407,7 +407,8 @@ class HeadRole:
         batch: list[DeviceAction] = []
         for action in actions:
             if isinstance(action, Connect):
-                self._connections.begin(action, self._monitor.request_timeout_s(action))
+                if timeout_s := self._monitor.request_timeout_s(action, self._clock.monotonic_s()):
+                    self._connections.begin(action, timeout_s)
             elif isinstance(action, Disconnect):
                 self._cut(action.device)
             else:
