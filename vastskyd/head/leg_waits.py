@@ -75,7 +75,7 @@ class LegWaits:
         key = (spec.id, spec.epoch)
         legs = [leg for segment in spec.active_segments() for leg in segment.all_legs()]
         stages = {leg.extent: _stage(leg, spec, observed) for leg in legs}
-        missing = [leg for leg in legs if stages[leg.extent] != _WORKING]
+        missing = [leg for leg in legs if stages[leg.extent] != _WORKING and not leg.omitted]
         if not missing:
             self._progress.pop(key, None)
             self._expiry_s.pop(key, None)

@@ -2,6 +2,7 @@
 
 from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.derived.uses import user_specs
+from vastskyd.manager.rules.attachment.states import is_omitted
 from vastskyd.manager.rules.hosts.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.legs.migration import leg_to_drop
 from vastskyd.manager.rules.legs.redundancy import is_condemned
@@ -464,6 +465,7 @@ def _leg_spec(
     is_starting = leg.state is _IN_SYNC and not (
         ready and segment.initialised and node_status.fresh
     )
+    omitted = is_starting and segment.initialised and is_omitted(context, volume, leg.extent)
     write_back = volume.cached and is_write_back(volume, segment, leg)
     return LegSpec(
         extent=leg.extent,
@@ -484,7 +486,8 @@ def _leg_spec(
         looped_back=own and (not local or (status is not None and status.exported_to == head.id)),
         preferred=own and disk.flush.keeps_cache and disk.disk_class == "ssd",
         # After its restart, the manager may not have heard of the head's own disks yet.
-        expected=is_starting and (own or (node_status.online and node_status.seen)),
+        expected=is_starting and not omitted and (own or (node_status.online and node_status.seen)),
+        omitted=omitted,
         suspect=_is_suspect(context, volume, attachment, segment, node.id),
         write_back=write_back and not volume.shared,
         shared_write_back=write_back and volume.shared,

@@ -224,6 +224,7 @@ class LegSpec(SparseRecord):
         "suspect": 2,
         "write_back": 2,
         "shared_write_back": 3,
+        "omitted": 4,
     }
 
     extent: ExtentId
@@ -260,6 +261,8 @@ class LegSpec(SparseRecord):
     shared_write_back: bool = False
     """Replaces `write_back` for a shared volume. Release 0.4.0 has to ignore it, because it would
     export the volume before the leg is write-through again."""
+    omitted: bool = False
+    """The leg is not fenced, and is not about to be: start the segment without waiting for it."""
 
     @property
     def wants_write_back(self) -> bool:

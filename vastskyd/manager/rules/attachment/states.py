@@ -78,10 +78,17 @@ from vastskyd.model.state.reported_state import ExtentCondition, VolumeCondition
 
 # In these states the head keeps the volume.
 _KEPT = (AttachmentState.ATTACHING, AttachmentState.ATTACHED)
+# How long a failover waits for the legs beyond the recovery quorum, and how long any attach does.
+_OTHER_LEGS_S, _OTHER_LEGS_MAX_S = 5.0, 60.0
+_HAS_QUORUM = "has-quorum"
 
 
 def follow_attachments(context: PlanningContext) -> None:
     """Advances each volume's attachment by applying the rule for its state."""
+    for timed in [volume for volume, name in context.condition_timers if name == _HAS_QUORUM]:
+        on = context.records.volumes[timed].attachment if timed in context.records.volumes else None
+        if on is None or on.state not in (AttachmentState.FENCING, AttachmentState.ATTACHING):
+            context.clear_timers(timed, _HAS_QUORUM)
     for volume in context.volumes():
         if volume.attachment is None:
             continue
@@ -135,6 +142,33 @@ def _may_still_be_fenced(
             if node_status.online and not failed:
                 return True
     return False
+
+
+def _awaits_other_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> bool:
+    """Returns whether to wait for the legs beyond the recovery quorum, which would otherwise fall
+    behind. One may be on a hung disk. If the quorum was slow too, they get as long again."""
+    if not any(
+        _may_still_be_fenced(context, segment, fenced_legs(context, segment, attachment.epoch))
+        for segment in required_segments(volume)
+    ):
+        return False
+    waited_s = context.condition_lasted_s(volume.id, _HAS_QUORUM, str(attachment.epoch))
+    quorum_s = min(_OTHER_LEGS_MAX_S, context.wall_s - attachment.since_s - waited_s)
+    return waited_s < (max(_OTHER_LEGS_S, quorum_s) if attachment.fences else _OTHER_LEGS_MAX_S)
+
+
+def is_omitted(context: PlanningContext, volume: Volume, extent: ExtentId) -> bool:
+    """Returns whether the head need not wait for the leg to assemble the volume: it is on the lost
+    head, or fencing has already waited for it."""
+    on, node = volume.attachment, context.node_of(extent)
+    if on is None or on.state is not AttachmentState.ATTACHING or node is None:
+        return False
+    status = context.node_status[node]
+    if not status.online:
+        return node in volume.unclean_heads and node != on.head
+    epoch, since_s = context.condition_timers.get((volume.id, _HAS_QUORUM), ("", 0.0))
+    was_awaited = epoch == str(on.epoch) and status.since_s <= since_s
+    return was_awaited and extent in status.extents and status.extents[extent].epoch < on.epoch
 
 
 def _in_sync_hosts(context: PlanningContext, volume: Volume) -> set[NodeId]:
@@ -224,9 +258,8 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     if missing := missing or _only_suspect_legs(context, volume, attachment):
         _fail_late_attach(context, volume, attachment, missing)
         return
-    for segment in required_segments(volume):  # a leg that is not waited for falls behind
-        if _may_still_be_fenced(context, segment, fenced_legs(context, segment, attachment.epoch)):
-            return
+    if _awaits_other_legs(context, volume, attachment):
+        return
     if not _is_kernel_cleared(context, volume, attachment):
         return
     is_urgent = attachment.forced or attachment.fences is not None
