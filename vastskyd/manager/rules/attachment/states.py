@@ -164,7 +164,7 @@ def is_omitted(context: PlanningContext, volume: Volume, extent: ExtentId) -> bo
     if on is None or on.state is not AttachmentState.ATTACHING or node is None:
         return False
     status = context.node_status[node]
-    if not status.online:
+    if not (status.online and status.seen):
         return node in volume.unclean_heads and node != on.head
     epoch, since_s = context.condition_timers.get((volume.id, _HAS_QUORUM), ("", 0.0))
     was_awaited = epoch == str(on.epoch) and status.since_s <= since_s
