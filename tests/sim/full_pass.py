@@ -26,6 +26,8 @@ from vastskyd.model.state.desired_state import NodeDesiredState
 def compared() -> Iterator[None]:
     """Compares after each pass inside the `with` block."""
     reconcile_pending, build = Manager._reconcile, DesiredStateBuilder.request
+    apply_rules = Manager._apply_rules
+    passed_s: WeakKeyDictionary[Manager, float] = WeakKeyDictionary()
     overlooked: list[str] = []
     # Weak, because each comparison creates a builder of its own.
     told: WeakKeyDictionary[DesiredStateBuilder, dict[NodeId, NodeDesiredState]] = (
@@ -35,11 +37,16 @@ def compared() -> Iterator[None]:
     async def checked(manager: Manager) -> None:
         await reconcile_pending(manager)
         if not overlooked:
-            overlooked.extend(_overlooked(manager))
+            overlooked.extend(_overlooked(manager, passed_s[manager]))
         if not overlooked:
             overlooked.extend(_told_wrongly(manager, told.get(manager._desired, {})))
         if not overlooked:
             overlooked.extend(_indexed_wrongly(manager.records))
+
+    def timed(manager: Manager) -> PlanningContext:
+        context = apply_rules(manager)
+        passed_s[manager] = context.monotonic_s
+        return context
 
     def remembered(builder: DesiredStateBuilder, context: Any, node: NodeId, *more: Any) -> Any:
         request, states = build(builder, context, node, *more), told.setdefault(builder, {})
@@ -47,21 +54,24 @@ def compared() -> Iterator[None]:
         return request
 
     Manager._reconcile = checked  # type: ignore[method-assign]
+    Manager._apply_rules = timed  # type: ignore[method-assign]
     DesiredStateBuilder.request = remembered  # type: ignore[method-assign]
     try:
         yield
     finally:
         Manager._reconcile = reconcile_pending  # type: ignore[method-assign]
+        Manager._apply_rules = apply_rules  # type: ignore[method-assign]
         DesiredStateBuilder.request = build  # type: ignore[method-assign]
     assert not overlooked, "\n".join(overlooked)
 
 
-def _overlooked(manager: Manager) -> list[str]:
+def _overlooked(manager: Manager, passed_s: float) -> list[str]:
     """Returns what the rules would still change if they looked at all volumes, unless there was
     news while the pass was written to the disk: then another pass follows."""
     if not manager._state.cluster or manager.is_behind or manager._due.is_set():
         return []
-    context = _fresh_context(manager)
+    # A timer that has expired during the commit is left to the next pass.
+    context = msgspec.structs.replace(_fresh_context(manager), monotonic_s=passed_s)
     reconcile(context, set(manager._paused_rules))
     if not context.records.changed:
         return []
