@@ -46,7 +46,7 @@ MUTANTS = (
         "revocation-not-awaited",
         "a new user gets its device while a revoked one still has requests in flight",
         _RULES,
-        ("if not any(each.state is UseState.REVOKED for each in volume.uses):", "if True:"),
+        ("if not revoked_users(volume):", "if True:"),
         f"{_FAULTS}exclusive_attach_waits_for_the_requests_of_a_revoked_user",
     ),
     _shared(
@@ -67,7 +67,7 @@ MUTANTS = (
         "second-host",
         "a second host gets the volume without --also",
         "vastskyd/manager/commands/uses.py",
-        ("    if not also:\n", "    if False:\n"),
+        ("if online and not also:", "if False:"),
         f"{_PLAIN}second_host_needs_also",
     ),
     _shared(

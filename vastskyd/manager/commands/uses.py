@@ -6,7 +6,8 @@ from vastskyd.manager.rules.attachment.hand_over_checks import can_take_over
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs, withdraw_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster
-from vastskyd.manager.state.uses import live_uses, use_on, with_state, with_use
+from vastskyd.manager.state.uses import live_uses, revoked_users, use_on, with_state, with_use
+from vastskyd.model.api.requests import AttachVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity, Volume
 from vastskyd.model.cluster.uses import USERS_MAX, UseState
@@ -39,18 +40,18 @@ def not_shared(volume: Volume) -> ConflictError:
 
 
 def add_user(
-    context: PlanningContext, volume: Volume, on: Attachment, node: NodeId, *, also: bool
+    context: PlanningContext, volume: Volume, on: Attachment, node: NodeId, request: AttachVolume
 ) -> Job | None:
     """Gives the host a use of a volume that has users. Returns None if the host is or becomes its
     head, so that the request continues as an ordinary attach."""
-    own = use_on(volume, node)
+    own, also = use_on(volume, node), request.also
     if own is not None and own.state is UseState.DETACHING:
         raise BusyError(
             f"volume {volume.name} is detaching on {node}",
             hint="wait for it to finish: `vastskyctl job list --running` shows its job",
         )
-    if not also:
-        volume = _without_others(context, volume, node)
+    if request.revoke or not also:
+        volume = _without_others(context, volume, node, also=also)
     if own is None and volume.unformatted and live_uses(volume):  # both would write a header
         raise BusyError(
             f"volume {volume.name} is encrypted, and its first attach has not completed",
@@ -63,7 +64,8 @@ def add_user(
         )
     volume = volume if own is not None else with_use(volume, node)
     if on.head == node:
-        is_ordinary = on.state is not AttachmentState.DETACHING
+        is_revoking = own and on.state is AttachmentState.ATTACHED and revoked_users(volume)
+        is_ordinary = on.state is not AttachmentState.DETACHING and not is_revoking
     else:
         is_ordinary = not (also or context.node_status[on.head].online)
     if not (also or own or is_ordinary) and can_take_over(context, volume, node):
@@ -72,16 +74,19 @@ def add_user(
     return None if is_ordinary else _job(context, JobKind.ATTACH, volume, node)
 
 
-def _without_others(context: PlanningContext, volume: Volume, node: NodeId) -> Volume:
-    """Revokes the uses of unreachable hosts. Raises BusyError if another one is reachable."""
+def _without_others(
+    context: PlanningContext, volume: Volume, node: NodeId, *, also: bool
+) -> Volume:
+    """Revokes the uses of unreachable hosts. Without `also`, a reachable one raises BusyError."""
     others = [use for use in live_uses(volume) if use.node != node]
-    if online := [use.node for use in others if context.node_status[use.node].online]:
+    online = [use.node for use in others if context.node_status[use.node].online]
+    if online and not also:
         raise BusyError(
             f"volume {volume.name} is attached on {', '.join(online)}",
             hint=f"detach it there first: `vastskyctl volume detach {volume.name} --from"
             f" {online[0]}`; or add --also, if its programs coordinate their access",
         )
-    for use in others:
+    for use in (each for each in others if each.node not in online):
         volume = with_state(volume, use, UseState.REVOKED)
         message = f"volume {volume.name}: {use.node} is unreachable, and loses it to {node}"
         context.event(Severity.WARNING, "use-revoked", volume.id, message)

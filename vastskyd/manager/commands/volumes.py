@@ -151,7 +151,7 @@ def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
         raise not_shared(volume)
     if live_uses(volume) and (on := volume.user_attachment()) is not None:
         check_attachable(context, head, volume)
-        if (job := add_user(context, volume, on, head.id, also=request.also)) is not None:
+        if (job := add_user(context, volume, on, head.id, request)) is not None:
             return job
         volume = context.records.volumes[volume.id]
     # They differ while another head only repairs the volume.

@@ -16,6 +16,11 @@ def live_uses(volume: Volume) -> list[Use]:
     return [use for use in volume.uses if use.state is not UseState.REVOKED]
 
 
+def revoked_users(volume: Volume) -> list[NodeId]:
+    """Returns the former users whose requests the head may still execute."""
+    return [use.node for use in volume.uses if use.state is UseState.REVOKED]
+
+
 def use_on(volume: Volume, node: NodeId) -> Use | None:
     return next((use for use in live_uses(volume) if use.node == node), None)
 
@@ -83,8 +88,8 @@ def use_problem(context: PlanningContext, volume: Volume, use: Use) -> str:
     status, on = use_status(context, volume, use), volume.user_attachment()
     if not context.node_status[use.node].online:
         return f"{use.node} is unreachable"
-    if use.state is UseState.PENDING:
-        revoked = ", ".join(each.node for each in volume.uses if each.state is UseState.REVOKED)
+    revoked = ", ".join(revoked_users(volume))
+    if use.state is UseState.PENDING or (revoked and is_working(context, volume, use)):
         return f"{use.node} waits until the head has ended the requests of {revoked}"
     detail = f": {status.message}" if status is not None and status.message else ""
     if use.state is UseState.DETACHING:

@@ -27,6 +27,7 @@ from vastskyd.manager.state.uses import (
     is_ending,
     is_working,
     live_uses,
+    revoked_users,
     staying_users,
     use_on,
     use_problem,
@@ -63,7 +64,7 @@ def _follow_use(context: PlanningContext, volume: Volume, use: Use) -> None:
     elif use.node not in context.records.nodes:
         end_use(context, volume, use)
     elif use.state is UseState.PENDING:
-        if not any(each.state is UseState.REVOKED for each in volume.uses):
+        if not revoked_users(volume):
             context.records.put(with_state(volume, use, UseState.ATTACHING))
     elif use.state is UseState.ATTACHING:
         _follow_attach(context, volume, use)
@@ -174,7 +175,7 @@ def _follow_job(context: PlanningContext, job: Job) -> None:
             context.end_job(job, f"volume {job.about} detached from {node}")
     elif volume is None or use is None or use.state is UseState.DETACHING:
         context.fail_job(job, ConflictError(f"volume {job.about} was detached from {node}"))
-    elif is_working(context, volume, use):
+    elif is_working(context, volume, use) and not revoked_users(volume):
         context.end_job(job, f"volume {volume.name} attached on {node}")
     else:
         fail_late_use(context, volume, use, job)

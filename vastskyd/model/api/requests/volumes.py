@@ -464,7 +464,7 @@ class DeleteVolume(JobRequest):
 class AttachVolume(JobRequest):
     """Attaches a volume."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"also": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"also": 2, "revoke": 4}
 
     volume: str
     head: NodeId
@@ -475,6 +475,8 @@ class AttachVolume(JobRequest):
     also: bool = False
     """Attach a shared volume although other hosts use it. Their programs must coordinate their
     access: a file system such as ext4 is destroyed if it is mounted twice."""
+    revoke: bool = False
+    """Take a shared volume from its unreachable users even with `also`."""
 
 
 class MoveVolume(JobRequest):
