@@ -9,6 +9,7 @@ from itertools import chain
 
 from vastskyd.manager.rules.attachment.attach import fail_over
 from vastskyd.manager.rules.attachment.caches import follow_caches, restart_after_cache_loss
+from vastskyd.manager.rules.attachment.dead_heads import REQUEST_WAIT_S, fence_blocking_heads
 from vastskyd.manager.rules.attachment.detached_repair import repair_detached
 from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
 from vastskyd.manager.rules.attachment.services import record_file_systems
@@ -107,7 +108,13 @@ def next_timeout_s(context: PlanningContext) -> float:
     """Returns the time until the next timeout that a rule waits for, or infinity. It is calculated
     exactly as in the rules: a rounding difference would wake the manager too early or never."""
     policy = context.policy
-    bounds_s = (policy.failover_delay_s, FIRST_CONTACT_S, DEAD_S, policy.rebuild_delay_s)
+    bounds_s = (
+        policy.failover_delay_s,
+        FIRST_CONTACT_S,
+        DEAD_S,
+        REQUEST_WAIT_S,
+        policy.rebuild_delay_s,
+    )
     away_s = [
         context.monotonic_s - node_status.since_s
         for node in context.records.nodes
@@ -155,6 +162,7 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
         restart_after_cache_loss,
         suspend_failed_rebuilds,
         fail_over,
+        fence_blocking_heads,
         follow_maintenance,
         follow_attachments,
         follow_uses,
