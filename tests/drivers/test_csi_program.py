@@ -55,8 +55,6 @@ class Use:
 
 def test_file_system_keeps_its_data_and_is_formatted_only_once(driver: Driver) -> None:
     use = Use(driver, "files", MOUNT | {"access_mode": {"mode": 6}})
-    with pytest.raises(CallError, match=r"FAILED_PRECONDITION.*not staged"):
-        use("NodePublishVolume", **use.staged, target_path=use.target)
     (use.start() / "file").write_text("kept")
     with pytest.raises(CallError, match=r"FAILED_PRECONDITION.*one writer"):
         use("NodePublishVolume", **use.staged, target_path=f"{use.target}2")
@@ -82,6 +80,22 @@ def test_file_system_keeps_its_data_and_is_formatted_only_once(driver: Driver) -
         use.start()
     use.stop()
     use("DeleteVolume")
+
+
+def test_mounts_in_other_namespaces_block_neither_publish_nor_unstage(driver: Driver) -> None:
+    use = Use(driver, "files")
+    (use.start() / "file").write_text("kept")
+    device = os.path.realpath(driver.folder / "dev/files")
+    copy = ("nsenter", "-m", "-t", str(driver.pid), "unshare", "-m", "sh", "-c", "echo; read x")
+    with subprocess.Popen(copy, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as pod:
+        assert pod.stdout.readline()
+        for path in (use.target, *use.staging.values()):
+            subprocess.run(("umount", "-N", str(driver.pid), path), check=True)
+        use("NodePublishVolume", **use.staged, target_path=use.target)
+        assert (driver.inside(use.target) / "file").read_text() == "kept"
+        use.stop()
+        assert device not in Path(f"/proc/{pod.pid}/mounts").read_text()
+    assert os.path.isdir(*use.staging.values())
 
 
 @pytest.mark.long

@@ -4,70 +4,29 @@ import asyncio
 import itertools
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.drivers.csi_client import BLOCK, MOUNT, SHARED, new_volume, request_for
-from tests.sim import shapes
+from tests.drivers.csi_client import BLOCK, MOUNT, SHARED, new_volume
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.csi import Driver, restoring, run_drivers, staging
 from tests.sim.fixtures.snapshots import fail_steps
-from tests.sim.hypervisors import SimHost
-from tests.sim.sharing import HEADS, TWO_HOSTS
+from tests.sim.sharing import TWO_HOSTS
 from vastskyd.drivers.csi.catalog import CLUSTER_KEY, NODE_KEY, UNFORMATTED_LABEL
-from vastskyd.drivers.csi.controller import Controller
-from vastskyd.drivers.csi.devices import Devices
-from vastskyd.drivers.csi.node import Node
-from vastskyd.drivers.csi.service import Service, status_of
+from vastskyd.drivers.csi.service import status_of
 from vastskyd.model import errors
 from vastskyd.model.api import requests
-from vastskyd.model.units import GIB, MIB
+from vastskyd.model.units import MIB
 
 Run = Callable[..., None]
-STAGING = {"staging_target_path": "/nonexistent/staging"}
-
-
-class Driver(SimHost):
-    """One host's driver. It loses the answer to its request number `fails_at`."""
-
-    def __init__(self, cluster: SimCluster, host: str, folder: Path) -> None:
-        super().__init__(cluster, host)
-        self.marker, self.fails_at, self.asked = folder / host, 0, 0
-        self.node = Node(self, Devices(folder), self.marker)
-        self._service = Service(Controller(self), self.node)
-
-    async def ask(self, request: Any, answer: Any) -> Any:
-        found = await super().ask(request, answer)
-        self.asked += 1
-        if self.asked == self.fails_at:
-            raise errors.FailedError("interrupted")
-        return found
-
-    async def __call__(self, method: str, **fields: Any) -> Any:
-        return await self._service.call(method, request_for(method, fields))
-
-    async def create(self, name: str, capability: Any = BLOCK, **more: Any) -> Any:
-        return await self("CreateVolume", **new_volume(name, capability, **more))
-
-    async def stage(self, name: str = "v", capability: Any = BLOCK) -> None:
-        await self("NodeStageVolume", volume_id=name, volume_capability=capability, **STAGING)
 
 
 @pytest.fixture
 def run(tmp_path: Path) -> Run:
-    def run(body: Any, shape: Any = HEADS) -> None:
-        async def main(cluster: SimCluster) -> None:
-            await body(cluster, Driver(cluster, "h1", tmp_path), Driver(cluster, "h2", tmp_path))
-
-        shapes.simulate(main, lambda: SimCluster(1, shape, disk_bytes=8 * GIB))
-
-    return run
-
-
-def restoring(answer: Any) -> dict[str, Any]:
-    source = {"snapshot": {"snapshot_id": answer["snapshot"]["snapshot_id"]}}
-    return {"volume_content_source": source}
+    return partial(run_drivers, tmp_path)
 
 
 @pytest.mark.parametrize("points", [3, pytest.param(None, marks=pytest.mark.long)])
@@ -87,21 +46,21 @@ def test_interrupted_and_repeated_calls_leak_nothing(run: Run, points: int | Non
         for point in [points] if points else itertools.count(1):  # noqa: B007
             codes: set[str] = set()
             await call("CreateVolume", **new_volume("v", BLOCK))
-            await call("NodeStageVolume", volume_id="v", volume_capability=BLOCK, **STAGING)
+            await call("NodeStageVolume", volume_capability=BLOCK, **staging("v"))
             await cluster.world.hosts["h1"].write("v", 1, 7)
             snapshot = await call("CreateSnapshot", name="s", source_volume_id="v")
             await cluster.world.hosts["h1"].write("v", 1, 8)
             size = {"required_bytes": 24 * MIB}
             await call("ControllerExpandVolume", volume_id="v", capacity_range=size)
             assert (await cluster.volume("v")).size_bytes == 24 * MIB
-            await call("NodeUnstageVolume", volume_id="v", **STAGING)
+            await call("NodeUnstageVolume", **staging("v"))
             await call("DeleteVolume", volume_id="v")
             await call("CreateVolume", **new_volume("c", BLOCK, 20, **restoring(snapshot)))
             await call("DeleteSnapshot", snapshot_id=snapshot["snapshot"]["snapshot_id"])
             await driver.create("c", mib=20, **restoring(snapshot))
             await driver.stage("c")
             assert await cluster.world.hosts["h1"].read("c", 1) == 7
-            await call("NodeUnstageVolume", volume_id="c", **STAGING)
+            await call("NodeUnstageVolume", **staging("c"))
             await call("DeleteVolume", volume_id="c")
             await cluster.until("no volume is left", 120, lambda: not cluster.state().volumes)
             if not codes:
@@ -118,7 +77,7 @@ def test_cancelled_call_completes_and_is_not_overtaken(run: Run) -> None:
         await asyncio.sleep(0)
         staging.cancel()
         with pytest.raises(errors.ConflictError, match="in progress"):
-            await driver("NodeUnstageVolume", volume_id="v", **STAGING)
+            await driver.unstage("v")
         await cluster.until("it is attached", 30, lambda: driver.has_device("v"))
 
     run(body, TWO_HOSTS)
@@ -131,8 +90,8 @@ def test_only_a_dead_node_loses_its_volume(run: Run, capability: Any) -> None:
         await first.stage("v", capability)
         await cluster.world.hosts["h1"].write("v", 1, 7)
         with pytest.raises(errors.BusyError, match="attached on h1"):
-            await second.stage()
-        await second("NodeUnstageVolume", volume_id="v", **STAGING)
+            await second.stage("v", BLOCK | {"access_mode": {"mode": 6}})
+        await second.unstage("v")
         assert first.has_device("v")
         cluster.world.power_cut("h1")
         async with asyncio.timeout(30):  # leaves 15 of the 45 s for real devices
@@ -189,7 +148,7 @@ def test_only_the_first_start_after_a_boot_releases_volumes(run: Run) -> None:
         await cluster.create("foreign")
         await cluster.attach("foreign", "h1")
         await first("DeleteVolume", volume_id="foreign")
-        await first("NodeUnstageVolume", volume_id="foreign", **STAGING)
+        await first.unstage("foreign")
         await first.create("v")
         await first.create("shared", SHARED)
         await first.stage()

@@ -2,6 +2,8 @@
 
 from tools.mutants.mutant import mutant
 
+_FAILURES = "tests/sim/test_csi_failures.py"
+_HEADS = "vastskyd/manager/rules/attachment/dead_heads.py"
 _PROGRAM = "tests/drivers/test_csi_program.py"
 
 MUTANTS = (
@@ -32,5 +34,40 @@ MUTANTS = (
         "vastskyd/drivers/csi/controller.py",
         ("elif _ABANDONED not in volume.labels:", "elif False:"),
         "tests/sim/test_csi.py::test_volume_of_a_dead_node_can_be_deleted[exclusive]",
+    ),
+    mutant(
+        "csi-keeps-a-cut-off-user",
+        "a node that was cut off overwrites a shared volume when it returns",
+        "vastskyd/drivers/claims.py",
+        ("elif takeover.if_shared and", "elif False and"),
+        f"{_FAILURES}::test_cut_off_user_is_fenced_before_a_pod_starts[stage]",
+    ),
+    mutant(
+        "csi-does-not-await-a-revocation",
+        "a pod starts while the head still executes the requests of a replaced one",
+        "vastskyd/manager/rules/attachment/uses.py",
+        ("use) and not revoked_users(volume):", "use):"),
+        f"{_FAILURES}::test_cut_off_user_is_fenced_before_a_pod_starts[publish on the head]",
+    ),
+    mutant(
+        "csi-unstages-a-published-volume",
+        "the volume of a running pod is taken for forgotten",
+        "vastskyd/drivers/csi/node.py",
+        (" or self._targets(name, link.readlink()):", ":"),
+        f"{_FAILURES}::test_only_a_forgotten_volume_is_unstaged[capability0]",
+    ),
+    mutant(
+        "csi-fences-a-working-source",
+        "a stopped vastskyd costs a pod its volume, although its clone can still read it",
+        _HEADS,
+        (" and leg.extent not in active for", " for"),
+        f"{_FAILURES}::test_source_stays_while_its_copy_can_read_it",
+    ),
+    mutant(
+        "csi-rule-fences-other-volumes",
+        "a snapshot request takes any volume from a head whose vastskyd is stopped",
+        _HEADS,
+        ("if not has_driver:", "if False:"),
+        f"{_FAILURES}::test_other_volumes_wait_for_their_dead_head",
     ),
 )

@@ -40,11 +40,13 @@ class Takeover(NamedTuple):
     dead_after_s: float
     """How long it must be unreachable. A restart of its daemon, or of the manager, takes less, and
     must not let a second start kill a running guest."""
+    if_shared: bool = False
+    """Whether an unreachable host also loses a volume that it could use beside this one."""
 
 
 FOR_GUESTS: Final = Takeover(if_idle=True, dead_after_s=30.0)
 # Detecting the failure, attaching and mounting must also fit into the promised 45 s.
-FOR_CONTAINERS: Final = Takeover(if_idle=False, dead_after_s=20.0)
+FOR_CONTAINERS: Final = Takeover(if_idle=False, dead_after_s=20.0, if_shared=True)
 
 
 class Host(Protocol):
@@ -98,9 +100,16 @@ async def release(host: Host, volumes: Iterable[str], *, wait: bool) -> None:
 
 
 async def detach(host: Host, volume: str) -> None:
-    """Detaches the volume from this host. Raises BusyError if it is in use."""
-    attempt = partial(_release, host, volume, wait=True)
-    await _retry(attempt, _deadline(RELEASE_TIMEOUT_S), f"volume {volume} was not detached")
+    """Detaches the volume from this host. Raises BusyError if it stays in use for long: its last
+    user may still be exiting."""
+    attempt, deadline_s = partial(_release, host, volume, wait=True), _deadline(RELEASE_TIMEOUT_S)
+    while True:
+        try:
+            return await _retry(attempt, deadline_s, f"volume {volume} was not detached")
+        except BusyError:
+            if _deadline(2 * _JOB_WAIT_S) > deadline_s:
+                raise
+        await asyncio.sleep(_JOB_WAIT_S)
 
 
 async def complete(host: Host, request: requests.JobRequest, failure: str) -> None:
@@ -127,10 +136,15 @@ async def _claim(
     if holders.pop(me, "") == _DETACHING:
         raise _NotYetError("it is detaching on this host")
     also = (migrating and bool(holders)) or (beside and view.shared)
-    for node, state in () if also else holders.items():
-        await _take_from(host, view, node, state, deadline_s, takeover)
+    revoke = False
+    for node, state in holders.items():
+        if not also:
+            await _take_from(host, view, node, state, deadline_s, takeover)
+        elif takeover.if_shared and state != "attached":
+            revoke |= await _is_dead(host, node, takeover)
+    request = requests.AttachVolume(volume=view.id, head=me, also=also, revoke=revoke)
     try:
-        job = await _start(host, requests.AttachVolume(volume=view.id, head=me, also=also))
+        job = await _start(host, request)
     except BusyError as error:  # it has changed hands since the view
         raise _NotYetError(error.message) from error
     await finish(host, job, deadline_s)
@@ -147,15 +161,21 @@ def holders_of(view: views.VolumeView) -> dict[str, str]:
     return {view.head: view.attachment.value}
 
 
+async def _is_dead(host: Host, node: str, takeover: Takeover) -> bool:
+    found = await node_view(host, node)
+    if found.state == "online":
+        return False
+    if found.unreachable_s < takeover.dead_after_s and not found.lost:
+        raise _NotYetError(f"it is attached on {node}, which has just become unreachable")
+    return True
+
+
 async def _take_from(
     host: Host, view: views.VolumeView, node: str, state: str, deadline_s: float, takeover: Takeover
 ) -> None:
     """Returns when an attach may take the volume from the node. A host that has rebooted still has
     the disks of its guests, and a detach shows whether they are open."""
-    found = await node_view(host, node)
-    if found.state != "online":
-        if found.unreachable_s < takeover.dead_after_s and not found.lost:
-            raise _NotYetError(f"it is attached on {node}, which has just become unreachable")
+    if await _is_dead(host, node, takeover):
         return
     if state == _DETACHING:
         raise _NotYetError(f"it is detaching on {node}")

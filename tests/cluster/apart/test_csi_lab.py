@@ -118,12 +118,13 @@ def test_node_that_was_cut_off_cannot_write_and_recovers(site: Cluster) -> None:
     eventually("it is unmounted", lambda: " /mnt/" not in old.run("cat /proc/mounts").stdout, 120)
     old.run("! echo stale | dd of=/mnt/v/file conv=fsync")
     assert csi(old, STATS)["volume_condition"]["abnormal"]
-    csi(old, start()[1], refusal="not staged")
+    csi(old, start()[1], refusal=f"attached on {FIRST}")
     csi(old, *start(), refusal=f"attached on {FIRST}")
-    csi(old, *stop())
+    csi(old, stop()[0])
     site.healthy("v", limit_s=300)
-    csi(new, *stop())
-    csi(old, *start())
+    csi(new, stop()[0])  # kubelet forgets to unstage
+    site.detached("v", 240)
+    csi(old, start()[1])  # and does not stage again
     assert old.get("/mnt/v/file") == b"second\n"
 
 

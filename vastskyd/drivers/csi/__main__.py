@@ -26,17 +26,20 @@ _GRACE_S = 10.0
 async def serve(socket: Path, host: ThreadedHost, devices: Devices) -> None:
     devices.hold_published()
     node = Node(host, devices, socket.with_suffix(".released"))
-    server = Service(Controller(host), node).server()
+    service = Service(Controller(host), node)
+    server = service.server()
     server.add_insecure_port(f"unix:{socket}")
     await server.start()
     stopping = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     notify("READY=1")
     release = asyncio.create_task(_release(node))
+    sweep = asyncio.create_task(service.unstage_forgotten())
     try:
         await stopping.wait()
     finally:
         release.cancel()
+        sweep.cancel()
         await server.stop(_GRACE_S)
 
 

@@ -122,7 +122,12 @@ def parse(parameters: Mapping[str, str], table: Table) -> dict[str, Any]:
 
 def check_parameters(parameters: Mapping[str, str], table: Table = _ALL) -> None:
     for name in sorted(parameters):
-        if name not in table and not name.startswith(KUBERNETES_PREFIX):
+        # external-provisioner copies fsType to the capabilities, and also passes it on.
+        if (
+            name not in table
+            and not name.startswith(KUBERNETES_PREFIX)
+            and name.lower() != "fstype"
+        ):
             hint = f"use {', '.join(table)}" if table else "remove it"
             raise InvalidError(f"unknown parameter {name!r}", hint=hint)
     parse(parameters, table)

@@ -18,6 +18,8 @@ CLUSTER_KEY: Final = f"{DRIVER_NAME}/cluster"
 NODE_KEY: Final = f"{DRIVER_NAME}/node"
 KIND_LABEL: Final = "csi"
 UNFORMATTED_LABEL: Final = "csi-unformatted"
+REQUEST_LABEL: Final = "csi-request"
+HANDLE_LABEL: Final = "csi-handle"
 
 
 def digest(text: str) -> str:
@@ -34,6 +36,17 @@ def name_for(text: str) -> str:
 def kind_of(volume: views.VolumeView) -> str:
     """Returns BLOCK or the file system; empty if the volume does not belong to the driver."""
     return next((kind for kind in MINIMUM_BYTES if f"{KIND_LABEL}={kind}" in volume.labels), "")
+
+
+def label_of(volume: views.VolumeView, key: str) -> str:
+    return next(
+        (each.partition("=")[2] for each in volume.labels if each.startswith(f"{key}=")), ""
+    )
+
+
+def handle_of(volume: views.VolumeView) -> str:
+    """A deleted volume has lost its name, by which its snapshots are still listed."""
+    return (volume.deleting and label_of(volume, HANDLE_LABEL)) or volume.name
 
 
 def check_access(volume: views.VolumeView, access: Access) -> None:

@@ -125,8 +125,25 @@ class Controller:
             volume = await self._catalog.volume(request.volume_id)
             if volume.attachment is not None:
                 await self._detach_if_abandoned(volume)
+            for each in await self._catalog.select(volume=volume.id):
+                await self._prepare_deletion(each)
             deletion = requests.DeleteVolume(volume=volume.name, when_unused=True)
             await self._host.ask(deletion, requests.JobStarted)
+
+    async def _prepare_deletion(self, volume: views.VolumeView) -> None:
+        """Deletes the scheduled snapshots, which would keep the volume for ever."""
+        if volume.attachment is None and volume.snapshots:
+            await self._record_handle(volume)
+            for snapshot in (each for each in volume.snapshots if each.automatic):
+                deletion = requests.DeleteSnapshot(volume=volume.id, snapshot=snapshot.name)
+                with suppress(NotFoundError):
+                    await self._host.ask(deletion, requests.Done)
+
+    async def _record_handle(self, volume: views.VolumeView) -> None:
+        if (label := f"{catalog.HANDLE_LABEL}={volume.name}") not in volume.labels:
+            change = requests.SetLabels(volume=volume.id, add=(label,), remove=())
+            with suppress(InvalidError):  # it has too many labels
+                await self._host.ask(change, requests.Done)
 
     async def _detach_if_abandoned(self, volume: views.VolumeView) -> None:
         """A dead node never unstages its volume, and only an attach fences it. The label lets a
@@ -191,6 +208,7 @@ class Controller:
                     raise ExistsError(f"snapshot {request.name} exists for volume {volume.name}")
                 return f"{volume.id}@{name}"
         volume = await self._catalog.volume(request.source_volume_id)
+        await self._record_handle(volume)  # a compaction also leaves snapshots behind
         name = base + _BLANK if UNFORMATTED_LABEL in volume.labels else base
         with suppress(ExistsError):
             creation = requests.CreateSnapshot(volume=volume.id, name=name)
@@ -208,10 +226,15 @@ class Controller:
             raise InvalidError("max_entries cannot be negative")
         if request.starting_token and "@" not in request.starting_token:
             raise ConflictError("starting_token is not from an earlier answer")
-        only = request.source_volume_id or request.snapshot_id.partition("@")[0]
+        source = request.source_volume_id
+        volumes = await self._catalog.select(volume=source or request.snapshot_id.partition("@")[0])
+        if source:
+            label = f"{catalog.HANDLE_LABEL}={catalog.name_for(source)}"
+            volumes += await self._catalog.select(labels=(label,))
         found = {
             handle: {"snapshot": _snapshot_fields(volume, snapshot)}
-            for volume in await self._catalog.select(volume=only)
+            for volume in volumes
+            if source in ("", catalog.handle_of(volume))
             for snapshot in volume.snapshots
             if request.snapshot_id in ("", handle := f"{volume.id}@{snapshot.name}")
         }
@@ -226,7 +249,7 @@ def _request_label(request: Message, access: Access) -> str:
     source = request.volume_content_source
     parameters = sorted(item for item in request.parameters.items() if item[0] in OPTIONS)
     wanted = (*access, source.snapshot.snapshot_id, source.volume.volume_id, parameters)
-    return f"csi-request={catalog.digest(repr(wanted))[:12]}"
+    return f"{catalog.REQUEST_LABEL}={catalog.digest(repr(wanted))[:12]}"
 
 
 def _labels(request: Message, access: Access, kind: str, *, unformatted: bool) -> tuple[str, ...]:
@@ -240,7 +263,7 @@ def _labels(request: Message, access: Access, kind: str, *, unformatted: bool) -
 def _snapshot_fields(volume: views.VolumeView, snapshot: views.SnapshotView) -> Fields:
     return {
         "snapshot_id": f"{volume.id}@{snapshot.name}",
-        "source_volume_id": volume.name,
+        "source_volume_id": catalog.handle_of(volume),
         "size_bytes": snapshot.size_bytes,
         "creation_time": {"seconds": int(snapshot.made_s)},
         "ready_to_use": not snapshot.pending,

@@ -4,6 +4,7 @@ Mounts are looked up in mountinfo, because a fenced file system fails or blocks 
 """
 
 import asyncio
+import errno
 import os
 import re
 from collections.abc import Mapping, Sequence
@@ -28,6 +29,15 @@ _NO_SIGNATURE = 2
 
 def _mounts() -> list[Mount]:
     return read_mounts(os.fsdecode(Path("/proc/self/mountinfo").read_bytes()))
+
+
+def _is_held(device: str) -> bool:
+    """Returns whether the device is mounted in any namespace, in which case e2fsck refuses it."""
+    try:
+        os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
+    except OSError as error:
+        return error.errno == errno.EBUSY
+    return False
 
 
 class Devices:
@@ -98,10 +108,10 @@ class Devices:
 
     async def mount(self, volume: str, path: Path, kind: str, flags: Sequence[str]) -> None:
         device = self._device(volume)
-        if kind == "ext4":
-            await run(("e2fsck", "-p", device), _TOOL_TIMEOUT_S, ok=(0, 1, 2, 3))
-        else:
+        if kind != "ext4":
             flags = ("nouuid", *flags)  # a clone has its source's UUID
+        elif not await asyncio.to_thread(_is_held, device):
+            await run(("e2fsck", "-p", device), _TOOL_TIMEOUT_S, ok=(0, 1, 2, 3))
         await self._mount(device, path, kind, ("X-mount.mkdir=0750", *flags))
 
     async def bind(self, volume: str, source: Path | None, path: Path, *, readonly: bool) -> None:
@@ -125,6 +135,14 @@ class Devices:
         if mount := self.mount_at(path):
             await run(("umount", "--no-canonicalize", mount.point), _MOUNT_TIMEOUT_S)
         self.hold_published()
+
+    async def unmount_everywhere(self, path: Path) -> None:
+        """A pod with a hostPath may have a private copy of the mount. Only removing the directory
+        unmounts that (detach_mounts in fs/namespace.c). The caller expects it to remain."""
+        await self.unmount(path)
+        with suppress(OSError):
+            os.rmdir(path)
+            os.mkdir(path, 0o750)
 
     async def unbind(self, path: Path) -> None:
         await self.unmount(path)

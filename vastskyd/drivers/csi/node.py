@@ -13,21 +13,32 @@ from vastskyd.drivers.csi.catalog import UNFORMATTED_LABEL
 from vastskyd.drivers.csi.devices import Devices
 from vastskyd.drivers.csi.messages import Fields, Message
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import BusyError, ConflictError, ExistsError, InvalidError, NotFoundError
+from vastskyd.model.errors import (
+    BusyError,
+    ConflictError,
+    ExistsError,
+    InvalidError,
+    NotFoundError,
+    UnreachableError,
+)
 
 _BYTES, _INODES = 1, 2
+_FORGOTTEN_S = 120.0
 _STALE_HINT = "if another node has taken it over, delete the pods that use it on this node"
 _FAILED = catalog.condition("failed", "active", _STALE_HINT)
 
 
 class Node:
-    """`marker` is a file that does not survive a reboot."""
+    """`marker` is a file that does not survive a reboot. Nor does the directory beside it, which
+    has a link to the staging path of each volume."""
 
     def __init__(self, host: claims.Host, devices: Devices, marker: Path) -> None:
         self._host = host
         self._catalog = catalog.Catalog(host)
         self._devices = devices
         self._marker = marker
+        self._staged = marker.with_suffix(".staged")
+        self._idle_since_s: dict[str, float] = {}
         self._releasing = asyncio.Lock()
 
     async def release_after_boot(self) -> None:
@@ -49,17 +60,44 @@ class Node:
     async def stage(self, request: Message) -> None:
         name, path = request.volume_id, _path(request.staging_target_path)
         access = arguments.access_of([request.volume_capability])
-        catalog.check_access(await self._catalog.volume(name), access)
+        try:
+            volume = await self._catalog.volume(name)
+        except UnreachableError:  # a restarted kubelet stages the volumes of running pods again
+            if access.kind != BLOCK and await self._is_mounted(name, path):
+                return
+            raise
+        catalog.check_access(volume, access)
         await self.release_after_boot()
+        self._record(name, path)
         if not await self._is_mounted(name, path):
-            await claims.claim(
-                self._host, name, beside=access.shared, takeover=claims.FOR_CONTAINERS
-            )
+            beside = access.shared or _is_multi_node(volume, request.volume_capability)
+            await claims.claim(self._host, name, beside=beside, takeover=claims.FOR_CONTAINERS)
             if access.kind == BLOCK:
                 return
             kind = await self._format_if_new(name)
             await self._devices.mount(name, path, kind, request.volume_capability.mount.mount_flags)
         await self._devices.grow(name)  # a clone may be larger than its source
+
+    def _record(self, name: str, staging: Path) -> None:
+        self._idle_since_s.pop(name, None)
+        self._staged.mkdir(exist_ok=True)
+        (self._staged / name).unlink(missing_ok=True)
+        (self._staged / name).symlink_to(staging)
+
+    def staged(self) -> list[str]:
+        return sorted(os.listdir(self._staged)) if self._staged.exists() else []
+
+    def due_unstage(self, name: str) -> Fields | None:
+        """Returns the request to unstage the volume if it has had no target for long. That is safe
+        even if the caller comes back, since a publish stages it again."""
+        link, now_s = self._staged / name, asyncio.get_running_loop().time()
+        since_s = self._idle_since_s.pop(name, now_s)
+        if not link.is_symlink() or self._targets(name, link.readlink()):
+            return None
+        if now_s - since_s < _FORGOTTEN_S:
+            self._idle_since_s[name] = since_s
+            return None
+        return {"volume_id": name, "staging_target_path": str(link.readlink())}
 
     async def _is_mounted(self, name: str, path: Path) -> bool:
         """Also removes a fenced mount, which never recovers."""
@@ -71,9 +109,11 @@ class Node:
         return mount is not None
 
     def _targets(self, name: str, staging: Path) -> list[str]:
-        # Mount propagation may repeat the staging mount below another directory.
+        # Mount propagation may repeat the staging mount below another directory. Nomad's targets
+        # share only the last two components with it.
+        end = (staging.parent.resolve() / staging.name).parts[-3:]
         points = (mount.point for mount in self._devices.mounts_of(name))
-        return [point for point in points if Path(point).name != staging.name]
+        return [point for point in points if Path(point).parts[-3:] != end]
 
     async def _format_if_new(self, name: str) -> str:
         # Read after the claim: until then, another node could have formatted it.
@@ -86,19 +126,24 @@ class Node:
         return kind
 
     async def unstage(self, request: Message) -> None:
-        await self._devices.unmount(_path(request.staging_target_path))
+        await self._devices.unmount_everywhere(_path(request.staging_target_path))
         with suppress(NotFoundError):
             await claims.detach(self._host, (await self._catalog.volume(request.volume_id)).id)
+        (self._staged / catalog.name_for(request.volume_id)).unlink(missing_ok=True)
+        self._idle_since_s.pop(request.volume_id, None)
 
     async def publish(self, request: Message) -> None:
         name, capability = request.volume_id, request.volume_capability
         is_block = arguments.access_of([capability]).kind == BLOCK
         staging, target = _path(request.staging_target_path), _path(request.target_path)
-        mounts, staged = self._devices.mounts_of(name), self._devices.mount_at(staging)
-        if is_block:
-            catalog.check_access(await self._catalog.volume(name), arguments.Access(BLOCK, False))
-        if not (is_block or staged in mounts) or not await self._devices.is_readable(name):
-            raise BusyError(f"volume {name} is not staged on this node", hint=_STALE_HINT)
+        # kubelet does not stage again after fencing while any pod on this node wants the volume.
+        # A new pod of a shared volume may replace one on a dead node, which staging fences.
+        if is_block or not await self._is_mounted(name, staging):
+            await self.stage(request)
+        self._record(catalog.name_for(name), staging)  # an earlier release may have staged it
+        if not await self._devices.is_readable(name):
+            raise BusyError(f"volume {name} cannot be read on this node", hint=_STALE_HINT)
+        staged = self._devices.mount_at(staging)
         mode = Mode(capability.access_mode.mode)
         readonly = request.readonly or "READER" in mode.name or bool(staged and staged.readonly)
         present = self._devices.mount_at(target) if await self._is_mounted(name, target) else None
@@ -159,6 +204,13 @@ class Node:
         if self._devices.mount_at(path) not in self._devices.mounts_of(request.volume_id):
             raise NotFoundError(f"volume {request.volume_id} is not mounted on {path}")
         return path
+
+
+def _is_multi_node(volume: views.VolumeView, capability: Message) -> bool:
+    """kubelet sends only a claim's first access mode, whereas CreateVolume has seen all."""
+    is_single = capability.access_mode.mode == Mode.SINGLE_NODE_SINGLE_WRITER
+    is_ours = bool(catalog.label_of(volume, catalog.REQUEST_LABEL))
+    return volume.shared and is_ours and catalog.kind_of(volume) == BLOCK and not is_single
 
 
 def _path(text: str) -> Path:

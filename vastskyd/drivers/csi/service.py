@@ -20,6 +20,7 @@ log = logging.getLogger(__name__)
 Handler = Callable[[Message], Awaitable[Fields | None]]
 
 _CALLS_MAX = 1024
+_SWEEP_S = 30.0
 _DETAILS_MAX = 600  # percent-encoded, it must fit gRPC's 8 KiB of metadata
 # CONTROLLER_SERVICE, VOLUME_ACCESSIBILITY_CONSTRAINTS, and ONLINE expansion
 _PLUGIN = [{"service": {"type": 1}}, {"service": {"type": 2}}, {"volume_expansion": {"type": 1}}]
@@ -41,9 +42,16 @@ _CODES: dict[type[Exception], Any] = {
 
 def status_of(method: str, error: Exception) -> Any:
     """Kubernetes takes most codes to mean that a call had no effect, and then does not undo it.
-    An error that may follow an effect must therefore be ABORTED or UNAVAILABLE."""
-    if isinstance(error, errors.BusyError) and method.startswith("Create"):
+    An error that may follow an effect must therefore be ABORTED or UNAVAILABLE.
+
+    external-resizer takes RESOURCE_EXHAUSTED for an expansion in progress, whose size cannot be
+    corrected, and after FAILED_PRECONDITION it waits until no pod uses the volume.
+    """
+    is_expansion = method == "ControllerExpandVolume"
+    if isinstance(error, errors.BusyError) and (is_expansion or method.startswith("Create")):
         return grpc.StatusCode.ABORTED
+    if isinstance(error, errors.NoSpaceError) and is_expansion:
+        return grpc.StatusCode.OUT_OF_RANGE
     return _CODES.get(type(error), grpc.StatusCode.UNAVAILABLE)
 
 
@@ -86,6 +94,7 @@ def _methods(controller: Controller, node: Node) -> dict[str, tuple[Handler, str
 
 class Service:
     def __init__(self, controller: Controller, node: Node) -> None:
+        self._node = node
         self._methods = _methods(controller, node)
         self._changes: dict[tuple[str, str], asyncio.Future[Fields | None]] = {}
 
@@ -102,10 +111,27 @@ class Service:
         if (key := (service_of(method), subject)) in self._changes:
             raise errors.ConflictError(f"another operation on {subject} is in progress")
         change = self._changes[key] = asyncio.ensure_future(handler(request))
-        change.add_done_callback(lambda _: self._changes.pop(key))
-        fields = await asyncio.shield(change)
-        log.info("%s %r succeeded", method, subject)
-        return fields
+        change.add_done_callback(partial(self._ended, method, key))
+        return await asyncio.shield(change)
+
+    def _ended(self, method: str, key: tuple[str, str], change: asyncio.Future[Any]) -> None:
+        del self._changes[key]
+        if not (change.cancelled() or change.exception()):
+            log.info("%s %r succeeded", method, key[1])
+
+    async def unstage_forgotten(self) -> None:
+        """Runs until it is cancelled. kubelet omits the unstage if it restarts after the unpublish,
+        and after most errors of a stage. No other node could get the volume then."""
+        while True:
+            for name in self._node.staged():
+                try:
+                    if fields := self._node.due_unstage(name):
+                        request = message_class("NodeUnstageVolumeRequest")(**fields)
+                        await self.call("NodeUnstageVolume", request)
+                except (errors.VastskyError, OSError) as error:
+                    log.warning("volume %s has no pod, but cannot be unstaged: %s", name, error)
+                await asyncio.sleep(0)
+            await asyncio.sleep(_SWEEP_S)
 
     async def _answer(self, method: str, request: Message, context: Any) -> Any:
         try:
