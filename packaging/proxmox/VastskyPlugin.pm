@@ -56,6 +56,18 @@ my sub view ($storeid, $volname) {
     return $view;
 }
 
+my sub snapshots ($view) {
+    return map { $_->{name} } $view ? $view->{snapshots}->@* : ();
+}
+
+# A command that was cancelled or has timed out may have had its effect. Proxmox assumes none.
+my sub create ($undo, @command) {
+    return if eval { ctl(@command); 1 };
+    my $error = $@;
+    eval { $undo->(); 1 } or warn $@;
+    die $error;
+}
+
 my sub settings ($scfg, @names) {
     return map { "--$_=" . $scfg->{"vastsky-$_"} } grep { $scfg->{"vastsky-$_"} } @names;
 }
@@ -95,6 +107,10 @@ sub on_add_hook ($class, $storeid, $scfg, @) {
     warn "LVM may activate the contents of guests' disks: set global_filter on each node,"
         . " as in /usr/share/doc/vastskyd/guide/proxmox.md\n"
         if $lvm !~ /vastsky-guest|use_devicesfile=1/;
+    my $nodes = eval { ctl($QUERY_S, qw(node list))->{nodes} } or warn $@;
+    warn "no disk of this storage can be used on $_->{id}, whose kernel mishandles misaligned direct"
+        . " I/O: choose a kernel as in /usr/share/doc/vastskyd/guide/proxmox.md\n"
+        for grep { $_->{kernel_fault} } ($nodes // [])->@*;
     return;
 }
 
@@ -139,17 +155,22 @@ sub volume_size_info ($class, $scfg, $storeid, $volname, @) {
 sub alloc_image ($class, $storeid, $scfg, $vmid, $format, $name, $kib, @) {
     die "unsupported format '$format': use raw\n" if $format ne 'raw';
     die "invalid disk name '$name': use vm-$vmid-NAME\n" if $name && $name !~ /\Avm-$vmid-/;
+    die "disk '$storeid:$name' exists already\n" if $name && view($storeid, $name);
     $name ||= $class->find_free_diskname($storeid, $scfg, $vmid);
     my @options = (qw(--for-guest --shared --thin), settings($scfg, qw(copies class cache)));
-    my $volume = volume($storeid, $name);
-    ctl($CHANGE_S, qw(volume create), $volume, "${kib}K", "--label=proxmox=$storeid", @options);
+    my @command = (qw(volume create), volume($storeid, $name), "${kib}K", "--label=proxmox=$storeid");
+    create(sub { $class->free_image($storeid, $scfg, $name) }, $CHANGE_S, @command, @options);
     return $name;
 }
 
 sub free_image ($class, $storeid, $scfg, $volname, @) {
     my $view = view($storeid, $volname) or return;
     attachment('vacate', $view->{name});
-    ctl($CHANGE_S, qw(volume delete --yes --no-wait), $view->{name});
+    # Proxmox forgets the disk even if this fails, so clones must not prevent it. Snapshots would
+    # keep the volume for ever.
+    my @snapshots = map { "$view->{name}\@$_" } snapshots($view);
+    ctl($CHANGE_S, qw(snapshot delete --yes --if-exists), @snapshots) if @snapshots;
+    ctl($CHANGE_S, qw(volume delete --yes --no-wait --when-unused), $view->{name});
     return;
 }
 
@@ -157,7 +178,8 @@ sub free_image ($class, $storeid, $scfg, $volname, @) {
 sub clone_image ($class, $scfg, $storeid, $volname, $vmid, $snapshot = undef, @) {
     my $name = $class->find_free_diskname($storeid, $scfg, $vmid);
     my @volumes = (volume($storeid, $volname, $snapshot), volume($storeid, $name));
-    ctl($CHANGE_S, qw(volume clone), @volumes, "--label=proxmox=$storeid");
+    my @command = (qw(volume clone), @volumes, "--label=proxmox=$storeid");
+    create(sub { $class->free_image($storeid, $scfg, $name) }, $CHANGE_S, @command);
     return $name;
 }
 
@@ -180,7 +202,8 @@ sub activate_volume ($class, $storeid, $scfg, $volname, $snapshot = undef, @) {
 }
 
 sub deactivate_volume ($class, $storeid, $scfg, $volname, $snapshot = undef, @) {
-    return attachment('release', split /@/, volume($storeid, $volname, $snapshot));
+    my $operation = $volname =~ /\Abase-/ ? 'unshare' : 'release';
+    return attachment($operation, split /@/, volume($storeid, $volname, $snapshot));
 }
 
 sub volume_resize ($class, $scfg, $storeid, $volname, $bytes, $running = 0, $snapshot = undef, @) {
@@ -190,9 +213,20 @@ sub volume_resize ($class, $scfg, $storeid, $volname, $bytes, $running = 0, $sna
 }
 
 sub volume_snapshot ($class, $scfg, $storeid, $volname, $snapshot, @) {
-    ctl($JOB_S, qw(snapshot create), volume($storeid, $volname, $snapshot));
+    my $name = volume($storeid, $volname, $snapshot);
+    if (grep { $name =~ /\@\Q$_\E\z/ } snapshots(scalar view($storeid, $volname))) {
+        # Proxmox reserves this name for backups, and does not know what a killed one has left.
+        die "snapshot $name exists already: use another name, or `vastskyctl snapshot delete $name`\n"
+            if $snapshot ne 'vzdump';
+        $class->volume_snapshot_delete($scfg, $storeid, $volname, $snapshot);
+    }
+    my $undo = sub { ctl($CHANGE_S, qw(snapshot delete --yes --if-exists), $name) };
+    create($undo, $JOB_S, qw(snapshot create), $name);
     return;
 }
+
+# A container's file systems are mounted in its own namespace, where vastskyd does not freeze them.
+sub volume_snapshot_needs_fsfreeze { return 1 }
 
 sub volume_snapshot_delete ($class, $scfg, $storeid, $volname, $snapshot, @) {
     $class->deactivate_volume($storeid, $scfg, $volname, $snapshot);
@@ -205,8 +239,8 @@ sub volume_snapshot_rollback ($class, $scfg, $storeid, $volname, $snapshot, @) {
     attachment('vacate', $old->{name});
     my $new = ctl($CHANGE_S, qw(snapshot rollback --yes), volume($storeid, $volname, $snapshot));
     # Proxmox does not know the snapshot of the previous contents, and would never delete it.
-    my %existed = map { $_->{name} => 1 } $old->{snapshots}->@*;
-    for my $name (grep { /\Abefore-/ && !$existed{$_} } map { $_->{name} } $new->{snapshots}->@*) {
+    my %existed = map { $_ => 1 } snapshots($old);
+    for my $name (grep { /\Abefore-/ && !$existed{$_} } snapshots($new)) {
         ctl($CHANGE_S, qw(snapshot delete --yes), "$old->{name}\@$name");
     }
     return;

@@ -7,7 +7,7 @@ use Test::More;
 
 sub trusted ($text) { return ($text =~ /(.*)/s)[0] }
 
-my ($python, $calls) = trusted($ARGV[0]);
+my ($python, $calls, $last, $interrupts, $affected) = trusted($ARGV[0]);
 $ENV{PATH} = trusted((split /:/, $ENV{PATH})[0]) . ':/usr/bin'; # the simulator's programs
 delete @ENV{qw(IFS CDPATH ENV BASH_ENV)};
 $INC{$_} = 1 for qw(JSON.pm PVE/Tools.pm PVE/Storage/Plugin.pm);
@@ -24,11 +24,16 @@ sub PVE::Tools::run_command ($command, %options) {
     splice @command, 0, 4, $python, '-c', $program if $command[0] =~ /python/;
     $options{timeout} or die 'no time limit';
     $calls++;
+    $last = "@command";
     my $pid = open3(my $in, my $out, my $err = gensym, @command);
-    for my $line (<$out>) { $options{outfunc}->($line) }
+    for my $line (<$out>) {
+        $line =~ s/("kernel_fault": ?)""/$1"faulty"/g if $affected;
+        $options{outfunc}->($line);
+    }
     for my $line (<$err>) { $options{errfunc}->($line) }
     waitpid $pid, 0;
     die "exit status $?\n" if $?;
+    die "interrupted by signal\n" if $interrupts && $last =~ $interrupts;
 }
 
 sub show ($name) { return decode_json(scalar qx(vastskyctl volume show s-$name --json)) }
@@ -71,4 +76,39 @@ my $clone = $plugin->clone_image($scfg, 's', $plugin->create_base('s', $scfg, $d
 ok show($clone)->{shared};
 $plugin->free_image('s', $scfg, $clone);
 is_deeply [map { $_->{volid} } $plugin->list_images('s', $scfg)->@*], ['s:base-100-disk-0'];
+
+if ($ARGV[1]) {
+    my sub disks () { return [map { $_->{volid} } $plugin->list_images('s', $scfg)->@*] }
+    my sub snapshots ($name) { return [map { $_->{name} } show($name)->{snapshots}->@*] }
+    my $base = 'base-100-disk-0';
+
+    $interrupts = qr/ (create|clone) /;
+    ok !eval { $plugin->alloc_image('s', $scfg, 102, 'raw', undef, 1024) };
+    ok !eval { $plugin->clone_image($scfg, 's', $base, 102) };
+    is_deeply disks(), ["s:$base"], 'an interrupted call leaves no disk';
+    ok !eval { $plugin->volume_snapshot($scfg, 's', $base, $_); 1 } for qw(b before-a);
+    is_deeply snapshots($base), ['before-a'], 'and removes only its own snapshot';
+    undef $interrupts;
+
+    $plugin->volume_snapshot($scfg, 's', $base, 'vzdump');
+    $plugin->activate_volume('s', $scfg, $base, 'vzdump');
+    my $old = show($base)->{snapshots}[1]{number};
+    $plugin->volume_snapshot($scfg, 's', $base, 'vzdump');
+    cmp_ok show($base)->{snapshots}[1]{number}, '>', $old, 'a leftover is replaced';
+    ok $plugin->volume_snapshot_needs_fsfreeze;
+
+    $clone = $plugin->clone_image($scfg, 's', $base, 104);
+    $plugin->free_image('s', $scfg, $base);
+    like $last, qr/volume delete .*--when-unused/, 'its copy is too short to refuse a plain deletion';
+    is_deeply disks(), ["s:$clone"];
+    my @volumes = decode_json(scalar qx(vastskyctl volume list --json))->{volumes}->@*;
+    is_deeply [map { $_->{snapshots}->@* } @volumes], [], 'no snapshot keeps the template';
+
+    for my $state (0, 1) {
+        ($affected, my $warnings) = ($state, '');
+        local $SIG{__WARN__} = sub ($text) { $warnings .= $text };
+        $plugin->on_add_hook('s', $scfg);
+        is 0 + ($warnings =~ /on $me, whose kernel/), $state;
+    }
+}
 done_testing;

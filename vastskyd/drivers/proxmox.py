@@ -10,10 +10,12 @@ from vastskyd.cli.output.text import say
 from vastskyd.drivers import claims
 from vastskyd.drivers.local_host import LocalHost
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import NotFoundError, VastskyError
+from vastskyd.model.errors import NotFoundError, UnreachableError, VastskyError
 
 
 async def handle(host: claims.Host, operation: str, volume: str, snapshot: str = "") -> None:
+    if operation in ("claim", "share") and not snapshot and await _stays_here(host, volume):
+        return
     match operation:
         case "claim" | "migrate" | "share":
             await claims.claim(
@@ -21,16 +23,32 @@ async def handle(host: claims.Host, operation: str, volume: str, snapshot: str =
             )
             if snapshot:
                 await _attach_snapshot(host, volume, snapshot)
-        case "release" if snapshot:  # its guest may still need the volume
+        case "release" | "unshare" if snapshot:  # its guest may still need the volume
             with suppress(NotFoundError):
                 request = requests.DetachSnapshot(volume=volume, snapshot=snapshot)
                 await claims.complete(host, request, f"{volume}@{snapshot} was not detached")
-        case "release":
+        case "release":  # a user that stays would take the volume over in a failover
+            with suppress(NotFoundError):
+                await claims.detach(host, volume)
+        case (
+            "unshare"
+        ):  # other clones may be reading the template, and an error would fail this one
             await claims.release(host, [volume], wait=True)
         case "vacate":  # a claim removes idle attachments, and fences dead hosts
             if claims.holders_of(await _view(host, volume)):
                 await claims.claim(host, volume)
                 await claims.detach(host, volume)
+
+
+async def _stays_here(host: claims.Host, volume: str) -> bool:
+    """A backup activates the disks of a running guest. Proxmox runs a guest on one node only, so a
+    device that is here can be used while the manager does not answer."""
+    try:
+        if host.has_device(volume):
+            await _view(host, volume)
+    except UnreachableError:
+        return True
+    return False
 
 
 async def _view(host: claims.Host, volume: str) -> views.VolumeView:
