@@ -19,7 +19,7 @@ from vastskyd.manager.state.context import disk_name
 from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Disk
-from vastskyd.model.cluster.jobs import JobKind, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import (
     CacheMode,
@@ -224,12 +224,29 @@ def is_copying(cluster: SimCluster) -> bool:
     return any(leg.state is LegState.REBUILDING for leg in legs)
 
 
+def jobs_to_end(cluster: SimCluster) -> list[Job]:
+    """Returns all jobs but a rebalancing that waits for the end of a maintenance."""
+    state = cluster.state()
+    waits = any(node.maintenance for node in state.nodes.values())
+    return [job for job in state.jobs.values() if not (waits and job.kind is JobKind.REBALANCE)]
+
+
+def is_misplaced(cluster: SimCluster) -> bool:
+    volume = cluster.state_of("v")
+    is_local = HEAD in hosts_of(cluster, volume.segments[0])
+    return volume.copies > 1 and (
+        (bool(volume.disk_class) and classes_of(cluster) != {volume.disk_class})
+        or (volume.local_copy and cluster.owner("v") == HEAD and not is_local)
+    )
+
+
 def is_done(cluster: SimCluster, left: list[Disk]) -> bool:
-    state, volume = cluster.state(), cluster.state_of("v")
+    volume = cluster.state_of("v")
     return not (
-        any(job.state is JobState.RUNNING for job in state.jobs.values())
+        any(job.state is JobState.RUNNING for job in jobs_to_end(cluster))
         or {disk.id for disk in left} & {disk.id for disk in disks_in_use(cluster)}
         or has_marks(volume)
+        or is_misplaced(cluster)
         or (volume.attachment is not None and volume.attachment.mending)
         or any(
             each.change
@@ -254,7 +271,7 @@ async def comes_to_rest(cluster: SimCluster, left: list[Disk], head: str) -> Non
 
     await cluster.until("the legs have moved", WITHIN_S, stays_done)
     assert await cluster.redundant()
-    for job in cluster.state().jobs.values():
+    for job in jobs_to_end(cluster):
         is_superseded = job.kind in (JobKind.REBUILD, JobKind.CHANGE)
         assert job.state is JobState.DONE or is_superseded, job
     if not cluster.owner("v"):
@@ -290,11 +307,6 @@ def test_two_reasons_to_leave(
             await asyncio.sleep(0.5)
         await second(case, disks[-1])
         await comes_to_rest(cluster, case.left, HEAD)
-        volume = cluster.state_of("v")
-        if volume.disk_class and volume.copies > 1:
-            assert classes_of(cluster) == {"ssd"}
-        if volume.local_copy and volume.copies > 1 and use == "attached":
-            assert HEAD in hosts_of(cluster, volume.segments[0])
 
     simulate(body, lambda: cluster_for(kind, together=Case.separation in pair))
 

@@ -35,6 +35,7 @@ from vastskyd.manager.rules.pools.clones import follow_clones
 from vastskyd.manager.rules.pools.growth import grow_volumes
 from vastskyd.manager.rules.pools.snapshot_schedule import make_due_snapshots
 from vastskyd.manager.rules.pools.thin_pools import follow_pools
+from vastskyd.manager.rules.stalls import watch_work
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
 from vastskyd.manager.state.extension import Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
@@ -183,5 +184,5 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
         repair_detached,
     ),
     Phase.SCRUBS: (follow_scrubs, start_due_scrubs),
-    Phase.JOBS: (finish_manager_changes,),
+    Phase.JOBS: (finish_manager_changes, watch_work),
 }

@@ -8,7 +8,11 @@ import msgspec
 from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
 from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change
-from vastskyd.manager.rules.legs.migration import host_shortages, volumes_without_space
+from vastskyd.manager.rules.legs.migration import (
+    host_shortages,
+    move_obstacles,
+    volumes_without_space,
+)
 from vastskyd.manager.rules.legs.redundancy import rebuild_bytes
 from vastskyd.manager.rules.legs.transport_changes import is_switching
 from vastskyd.manager.state.absences import (
@@ -176,6 +180,7 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
     yield from sorted({copy_obstacle(context, volume) for volume in copied} - {""})
     if moving:
         yield f"moving the legs of {_names(moving)} to other hosts"
+        yield from move_obstacles(context, legs)
 
 
 def _needs_every_host(context: PlanningContext, volume: Volume) -> bool:

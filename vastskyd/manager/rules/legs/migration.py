@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.layout_changes import begin_moves, new_legs_fit
 from vastskyd.manager.rules.legs.redundancy import add_leg, remove_leg
+from vastskyd.manager.state.absences import waiting_for_disks, waiting_for_nodes
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext, disk_name
@@ -183,9 +184,24 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
     if alone:
         another = f"`vastskyctl volume set {alone[0].name} --copies 2`"
         messages.append(f"the only copy of {_names(alone)} is on it: add another with {another}")
-    return (
-        "; ".join(messages) or f"the legs of {_names(v for v, _, _ in legs)} are being moved off it"
+    messages = messages or [f"the legs of {_names(v for v, _, _ in legs)} are being moved off it"]
+    return "; ".join((*messages, *move_obstacles(context, copied)))
+
+
+def move_obstacles(
+    context: PlanningContext, legs: Sequence[tuple[Volume, Segment, Leg]]
+) -> Iterator[str]:
+    """Yields the unavailable hosts or disks that the moves of these legs wait for."""
+    heads = (volume.attachment.head for volume, _, _ in legs if volume.attachment)
+    needed = (
+        leg.extent
+        for volume, segment, _ in legs
+        for leg in segment.all_legs()
+        if leg.state is not LegState.IN_SYNC
+        or not (is_attached(volume) and is_readable(context, segment))
     )
+    if obstacle := waiting_for_nodes(context, heads) or waiting_for_disks(context, needed):
+        yield obstacle
 
 
 def volumes_without_space(context: PlanningContext, disk: Disk) -> list[Volume]:
