@@ -278,6 +278,27 @@ class Restore(BackUp):
         self.expected.clones.append("restored")
 
 
+class Replace(Restore):
+    """Replaces the volume with its restored backup, and that with the volume again."""
+
+    needs_hosts = needs_space = False
+
+    async def prepare(self) -> None:
+        await super().prepare()
+        await self.cluster.job(await super().start())
+
+    async def start(self) -> None:
+        name = self.scenario.name
+        self._before = self.cluster.state_of(name)
+        async with _detached(self.scenario):
+            for each in ("restored", f"replaced-{self._before.id}"):
+                await self.cluster.ask(requests.ReplaceVolume(volume=name, replacement=each))
+
+    async def completed(self, job: Job | None) -> None:
+        now = self.cluster.state_of(self.scenario.name)
+        assert (now.id, now.repository) == (self._before.id, self._before.repository)
+
+
 class Promote(Restore):
     needs_hosts = needs_space = False
 
@@ -665,6 +686,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "label": Label,
     "backup": BackUp,
     "restore": Restore,
+    "replace": Replace,
     "promote": Promote,
     "update-standby": UpdateStandby,
     "rename": Rename,

@@ -233,7 +233,7 @@ class PoolFull(State):
         return not setup.is_large  # its pool takes millions of writes
 
     def reason(self, operation: Operation) -> str:
-        if isinstance(operation, operations.RollBack | operations.Compact):
+        if isinstance(operation, operations.RollBack | operations.Compact | operations.Replace):
             return "in use"  # by the writes that wait
         if isinstance(operation, operations.MaintainHead) and self.scenario.setup.shared:
             return "space|room|full"  # the hand-over waits for the writes
@@ -299,6 +299,8 @@ class _Running(State):
     def reason(self, operation: Operation) -> str:
         if isinstance(operation, operations.Compact):
             return "has snapshots or unfinished clones|is being repaired, changed or read"
+        if isinstance(operation, operations.Replace):
+            return "has a backup job"
         return self.words if operation.is_exclusive else ""
 
     async def begin(self) -> None:
