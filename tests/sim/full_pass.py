@@ -28,6 +28,7 @@ def compared() -> Iterator[None]:
     reconcile_pending, build = Manager._reconcile, DesiredStateBuilder.request
     apply_rules = Manager._apply_rules
     passed_s: WeakKeyDictionary[Manager, float] = WeakKeyDictionary()
+    rechecked_s: WeakKeyDictionary[Manager, float] = WeakKeyDictionary()
     overlooked: list[str] = []
     # Weak, because each comparison creates a builder of its own.
     told: WeakKeyDictionary[DesiredStateBuilder, dict[NodeId, NodeDesiredState]] = (
@@ -35,9 +36,13 @@ def compared() -> Iterator[None]:
     )
 
     async def checked(manager: Manager) -> None:
+        recheck_s, wall_s = manager._recheck_s, manager._clock.now_s()
         await reconcile_pending(manager)
-        if not overlooked:
-            overlooked.extend(_overlooked(manager, passed_s[manager]))
+        if manager._recheck_s != recheck_s or manager not in rechecked_s:
+            rechecked_s[manager] = wall_s
+        # Schedules and scrubs that have become due since the last recheck are left to the next.
+        if not overlooked and _overlooked(manager, passed_s[manager], manager._clock.now_s()):
+            overlooked.extend(_overlooked(manager, passed_s[manager], rechecked_s[manager]))
         if not overlooked:
             overlooked.extend(_told_wrongly(manager, told.get(manager._desired, {})))
         if not overlooked:
@@ -65,13 +70,13 @@ def compared() -> Iterator[None]:
     assert not overlooked, "\n".join(overlooked)
 
 
-def _overlooked(manager: Manager, passed_s: float) -> list[str]:
+def _overlooked(manager: Manager, passed_s: float, wall_s: float) -> list[str]:
     """Returns what the rules would still change if they looked at all volumes, unless there was
     news while the pass was written to the disk: then another pass follows."""
     if not manager._state.cluster or manager.is_behind or manager._due.is_set():
         return []
     # A timer that has expired during the commit is left to the next pass.
-    context = msgspec.structs.replace(_fresh_context(manager), monotonic_s=passed_s)
+    context = msgspec.structs.replace(_fresh_context(manager), monotonic_s=passed_s, wall_s=wall_s)
     reconcile(context, set(manager._paused_rules))
     if not context.records.changed:
         return []
@@ -108,7 +113,8 @@ def _told_wrongly(manager: Manager, told: Mapping[NodeId, NodeDesiredState]) -> 
     return [
         f"{node} has to be told\n{states.get(node)}\nand not\n{state}"
         for node, state in told.items()
-        if manager._node_status[node].online
+        if node in manager._state.nodes
+        and manager._node_status[node].online
         and node not in manager._unaccepted
         and _contents(states.get(node)) != _contents(state)
     ]
