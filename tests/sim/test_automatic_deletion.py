@@ -12,14 +12,17 @@ from msgspec.structs import replace
 from tests.sim import backups
 from tests.sim.cluster import APART, POLICY, SimCluster
 from tests.sim.fixtures.hosts import skip
+from tests.sim.fixtures.legs import host_of
 from tests.sim.fixtures.pools import attach_idle, overwrite
+from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
 from tests.sim.fixtures.snapshots import HEAD, fail_steps, make, take
 from tests.sim.fixtures.volumes import SMALL, simulate
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.jobs import JobKind, JobState
+from vastskyd.model.errors import BusyError
 from vastskyd.model.units import MIB
 
-STORES = ("s1", "s2", "s3", "s4")
+STORES = ("s1", "s2", "s3", "s4", "s5")
 DAY_S = 86_400
 GRAINS = 2
 DELETE = requests.DeleteVolume(volume="v", when_unused=True)
@@ -27,9 +30,10 @@ DELETE = requests.DeleteVolume(volume="v", when_unused=True)
 Step = Callable[[SimCluster], Awaitable[object]]
 
 
-def four_stores(**policy: float) -> SimCluster:
-    patient = replace(POLICY, **({"rebuild_delay_s": 900.0} | policy))
-    return SimCluster(1, APART | {"s4": APART["s1"]}, policy=patient, disk_bytes=512 * MIB)
+def five_stores() -> SimCluster:
+    shape = APART | dict.fromkeys(STORES, APART["s1"])
+    policy = replace(POLICY, rebuild_delay_s=120.0, sync_rate_max_kib_s=512)
+    return SimCluster(1, shape, policy=policy, disk_bytes=512 * MIB)
 
 
 # --- operations ---------------------------------------------------------------------------
@@ -40,8 +44,8 @@ async def attached(cluster: SimCluster, copies: int = 2) -> None:
     await overwrite(cluster, GRAINS)
 
 
-async def detached(cluster: SimCluster) -> None:
-    await attached(cluster)
+async def detached(cluster: SimCluster, copies: int = 2) -> None:
+    await attached(cluster, copies)
     await cluster.detach()
 
 
@@ -53,18 +57,84 @@ async def with_pool(cluster: SimCluster) -> None:
     await cluster.detach()
 
 
-async def snapshot_and_delete(cluster: SimCluster) -> None:
-    await cluster.start_job(take())
-    await cluster.do(DELETE)
+async def with_backup(cluster: SimCluster) -> None:
+    await attached(cluster)
+    await backups.add_target(cluster)
+    await cluster.do(backups.BACK_UP)
+    await cluster.detach()
 
 
-async def clone(cluster: SimCluster) -> None:
-    await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+def asks(*changes: requests.ChangeRequest) -> Step:
+    async def step(cluster: SimCluster) -> None:
+        for each in changes:
+            await cluster.ask(each)
+
+    return step
 
 
-async def clone_and_delete(cluster: SimCluster) -> None:
-    await clone(cluster)
-    await cluster.do(DELETE)
+async def write_again(cluster: SimCluster) -> None:
+    async def is_accepted() -> bool:
+        try:
+            return bool(await cluster.ask(requests.AttachVolume(volume="v", head=HEAD)))
+        except BusyError:
+            return False
+
+    await cluster.until("the attach is accepted", 180, is_accepted)
+    await cluster.until("it is writable", 180, lambda: cluster.checker.write(HEAD, "v", 0))
+    await cluster.detach()
+
+
+async def compact_and_write(cluster: SimCluster) -> None:
+    def is_compacted() -> bool:
+        jobs = (each for each in cluster.state().jobs.values() if each.kind is JobKind.COMPACT)
+        return all(each.state is JobState.DONE for each in jobs)
+
+    await cluster.until("it is compacted", 300, is_compacted)
+    await write_again(cluster)
+
+
+class Operation(NamedTuple):
+    """`keeps` must have the data in the end. A deleted volume that is kept replaces a snapshot or
+    clone that has failed, or that no disk has recorded."""
+
+    prepare: Step
+    start: Step
+    keeps: str
+    proceed: Step = asks()
+
+
+CLONE = requests.CloneVolume(volume="v", name="w")
+OPERATIONS = {
+    "snapshot": Operation(with_backup, asks(take()), "v@monday"),
+    "snapshot-and-delete": Operation(with_pool, asks(take(), DELETE), "@monday"),
+    "first-snapshot-and-delete": Operation(detached, asks(take(), DELETE), "@monday"),
+    "clone": Operation(with_pool, asks(CLONE), "w"),
+    "clone-and-delete": Operation(with_pool, asks(CLONE, DELETE), "w"),
+    "compact": Operation(
+        with_pool, asks(requests.CompactVolume(volume="v")), "v", compact_and_write
+    ),
+    "fewer-copies": Operation(
+        partial(detached, copies=3),
+        asks(requests.SetCopies(volume="v", copies=2)),
+        "v",
+        write_again,
+    ),
+    "grow": Operation(
+        detached, asks(requests.GrowVolume(volume="v", size_bytes=2 * SMALL)), "v", write_again
+    ),
+}
+
+
+async def assert_kept(cluster: SimCluster, old: str, keeps: str) -> None:
+    name, _, snapshot = keeps.partition("@")
+    source = cluster.state().volumes.get(old)
+    if name != "v" and source and source.name.startswith("deleted-") and not source.deleting:
+        await assert_contents(cluster, source.name)
+        if not (name and await cluster.find(name)):
+            return
+    if snapshot:
+        await cluster.start_job(requests.CloneVolume(volume=old, name="w", snapshot=snapshot))
+    await assert_contents(cluster, "w" if snapshot else name)
 
 
 async def assert_contents(cluster: SimCluster, name: str) -> None:
@@ -73,21 +143,152 @@ async def assert_contents(cluster: SimCluster, name: str) -> None:
         assert await cluster.world.hosts[HEAD].read(name, grain) == value
 
 
-def the_source(cluster: SimCluster) -> Volume:
-    (volume,) = cluster.state().volumes.values()
-    return volume
+# --- disturbances -------------------------------------------------------------------------
 
 
-async def snapshot_or_volume_remains(cluster: SimCluster) -> None:
-    volume = the_source(cluster)
-    if volume.deleting:
-        await cluster.do(requests.CloneVolume(volume=volume.id, name="w", snapshot="monday"))
-    await assert_contents(cluster, "w" if volume.deleting else volume.name)
+def hosts(cluster: SimCluster) -> dict[str, set[str]]:
+    """Returns the storage hosts by what they have of volume v. `one` has its last segment, which
+    records the pool, if any."""
+    state, segments = cluster.state(), cluster.state_of("v").segments
+    holder = next((each for each in segments if each.map_bytes), segments[-1])
+    own = {state.disk_of(leg.extent).node for each in segments for leg in each.legs}
+    one, *partners = (state.disk_of(leg.extent).node for leg in holder.legs)
+    return {
+        "none": set(),
+        "one": {one},
+        "partner": set(partners),
+        "pool": {one, *partners},
+        "others": set(STORES) - {one},
+        "strangers": set(STORES) - own,
+    }
 
 
-async def snapshot_remains(cluster: SimCluster) -> None:
-    await cluster.do(requests.CloneVolume(volume="v", name="w", snapshot="monday"))
-    await assert_contents(cluster, "w")
+def power_cut(cluster: SimCluster, names: set[str]) -> None:
+    for name in sorted(names):
+        cluster.world.power_cut(name)
+
+
+async def recover_in_two_steps(cluster: SimCluster, missing: set[str], back: set[str]) -> None:
+    power_cut(cluster, missing)
+    await lose(cluster)
+    cluster.power_on(*sorted(back))
+    await recover(cluster, without=tuple(missing))
+    await asyncio.sleep(60)
+    if missing:
+        cluster.power_on(*sorted(missing))
+        await asyncio.sleep(5)
+        await cluster.ask(requests.BeginRecovery())
+        await recover(cluster, without=("",))
+
+
+async def unseen(missing: str, cluster: SimCluster, operation: Operation) -> None:
+    found = hosts(cluster)
+    await operation.start(cluster)
+    await asyncio.sleep(RECORDED_S)
+    await recover_in_two_steps(cluster, found[missing], set())
+
+
+async def stale(
+    lagging: str, missing: str, cluster: SimCluster, operation: Operation, *, midway: bool = False
+) -> None:
+    """The lagging hosts miss the operation, or all but its beginning."""
+    found = hosts(cluster)
+    if midway:
+        slots = [cluster.world.hosts[each].media[0].slots for each in sorted(found[lagging])]
+        before = [list(each) for each in slots]
+        await operation.start(cluster)
+        for _ in range(300):
+            if slots == before:
+                await asyncio.sleep(0.01)
+    power_cut(cluster, found[lagging])
+    await asyncio.sleep(20)
+    if not midway:
+        await operation.start(cluster)
+    await operation.proceed(cluster)
+    await asyncio.sleep(RECORDED_S)
+    await recover_in_two_steps(cluster, found[missing], found[lagging])
+
+
+async def outage(cluster: SimCluster, operation: Operation) -> None:
+    await operation.start(cluster)
+    power_cut(cluster, set(STORES))
+    await asyncio.sleep(60)
+    cluster.power_on(*STORES)
+    await asyncio.sleep(30)
+
+
+async def clock_step(step_s: float, cluster: SimCluster, operation: Operation) -> None:
+    await operation.start(cluster)
+    for each_s in (step_s, -step_s):
+        cluster.world.hosts[cluster.manager].skew_s += each_s
+        await asyncio.sleep(45)
+
+
+DISTURBANCES = {
+    "one-unseen": partial(unseen, "one"),
+    "pool-unseen": partial(unseen, "pool"),
+    "strangers-unseen": partial(unseen, "strangers"),
+    "stale-without-partner": partial(stale, "one", "partner"),
+    "stale-alone": partial(stale, "one", "others"),
+    "stale-midway-alone": partial(stale, "one", "others", midway=True),
+    "outage": outage,
+    "clock-forward": partial(clock_step, 30 * DAY_S),
+    "clock-back": partial(clock_step, -30 * DAY_S),
+}
+
+
+def run(operation: Operation, disturb: Callable[[SimCluster, Operation], Awaitable[None]]) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await operation.prepare(cluster)
+        await asyncio.sleep(RECORDED_S)
+        old = cluster.state_of("v").id
+        await disturb(cluster, operation)
+        await assert_kept(cluster, old, operation.keeps)
+
+    simulate(body, five_stores)
+
+
+@pytest.mark.default_cases(
+    "first-snapshot-and-delete-outage",
+    "snapshot-and-delete-stale-without-partner",
+    "compact-stale-midway-alone",
+)
+@pytest.mark.parametrize("disturbance", DISTURBANCES)
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_data_survives(operation: str, disturbance: str) -> None:
+    run(OPERATIONS[operation], DISTURBANCES[disturbance])
+
+
+def test_deleted_volume_is_kept_if_no_disk_has_recorded_its_snapshot() -> None:
+    run(OPERATIONS["snapshot-and-delete"], partial(stale, "pool", "none"))
+
+
+@pytest.mark.long
+def test_source_keeps_the_contents_of_an_unseen_clone() -> None:
+    async def disturb(cluster: SimCluster, operation: Operation) -> None:
+        await operation.start(cluster)
+        await asyncio.sleep(RECORDED_S)
+        legs = cluster.state_of("w").segments[0].change.legs
+        await recover_in_two_steps(cluster, {host_of(cluster, leg.extent) for leg in legs}, set())
+
+    run(OPERATIONS["clone"], disturb)
+
+
+@pytest.mark.long
+def test_disks_record_a_waiting_clone_again_after_a_rebuild() -> None:
+    async def disturb(cluster: SimCluster, operation: Operation) -> None:
+        await cluster.do(requests.GrowVolume(volume="v", size_bytes=2 * SMALL))
+        lagging = hosts(cluster)["one"]
+        power_cut(cluster, lagging)
+        await asyncio.sleep(20)
+        await operation.start(cluster)
+        await asyncio.sleep(RECORDED_S)
+        await recover_in_two_steps(cluster, lagging, set())
+
+    run(OPERATIONS["clone"], disturb)
+
+
+# --- snapshot schedules -------------------------------------------------------------------
 
 
 async def with_history(cluster: SimCluster) -> None:
@@ -101,63 +302,7 @@ def history(cluster: SimCluster) -> list[int]:
     return [each.device for each in cluster.state_of("v").pool.snapshots]
 
 
-class Operation(NamedTuple):
-    prepare: Step
-    start: Step
-    verify: Step
-
-
-OPERATIONS = {
-    "snapshot-and-delete": Operation(with_pool, snapshot_and_delete, snapshot_or_volume_remains),
-    "first-snapshot-and-delete": Operation(
-        detached, snapshot_and_delete, snapshot_or_volume_remains
-    ),
-}
-
-# --- disturbances -------------------------------------------------------------------------
-
-
-async def outage(cluster: SimCluster, start: Step) -> None:
-    await start(cluster)
-    for host in STORES:
-        cluster.world.power_cut(host)
-    await asyncio.sleep(60)
-    cluster.power_on(*STORES)
-    await asyncio.sleep(30)
-
-
-async def clock_step(step_s: float, cluster: SimCluster, start: Step) -> None:
-    await start(cluster)
-    for each_s in (step_s, -step_s):
-        cluster.world.hosts[cluster.manager].skew_s += each_s
-        await asyncio.sleep(45)
-
-
-DISTURBANCES = {
-    "outage": outage,
-    "clock-forward": partial(clock_step, 30 * DAY_S),
-    "clock-back": partial(clock_step, -30 * DAY_S),
-}
-
-
-@pytest.mark.default_cases("first-snapshot-and-delete-outage")
-@pytest.mark.parametrize("disturbance", DISTURBANCES)
-@pytest.mark.parametrize("operation", OPERATIONS)
-def test_data_survives(operation: str, disturbance: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        prepare, start, verify = OPERATIONS[operation]
-        await prepare(cluster)
-        await asyncio.sleep(3)  # the disks record it
-        await DISTURBANCES[disturbance](cluster, start)
-        await verify(cluster)
-
-    simulate(body, four_stores)
-
-
-# --- snapshot schedules -------------------------------------------------------------------
-
-
-@pytest.mark.default_cases("-300-0", "-259200-1")
+@pytest.mark.default_cases("-259200-1")
 @pytest.mark.parametrize(("step_s", "extra"), [(-300, 0), (-3 * DAY_S, 1), (30 * DAY_S, 1)])
 def test_clock_step_costs_at_most_one_scheduled_snapshot(step_s: int, extra: int) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -171,7 +316,26 @@ def test_clock_step_costs_at_most_one_scheduled_snapshot(step_s: int, extra: int
         await skip(cluster, DAY_S + 300)
         assert history(cluster)[-2] == last
 
-    simulate(body, four_stores)
+    simulate(body, five_stores)
+
+
+@pytest.mark.long
+def test_stale_schedule_expires_no_snapshots() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await with_history(cluster)
+        lagging, partner = (leg.node for leg in (await cluster.volume("v")).segments[0].legs)
+        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=DAY_S, keep=1))
+        await asyncio.sleep(RECORDED_S)
+        cluster.world.power_cut(lagging)
+        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=DAY_S, keep=9))
+        await cluster.detach()
+        cluster.world.power_cut(partner)
+        await lose(cluster)
+        cluster.power_on(lagging)
+        assert "now keeps all its 4 snapshots" in str(await recover(cluster, without=(partner,)))
+        assert cluster.state_of("v").schedule.keep == 4
+
+    simulate(body, five_stores)
 
 
 def test_last_scheduled_snapshot_remains_until_its_successor_exists() -> None:
@@ -187,4 +351,4 @@ def test_last_scheduled_snapshot_remains_until_its_successor_exists() -> None:
         await cluster.until("it is replaced", 60, lambda: first not in history(cluster))
         assert len(history(cluster)) == 1
 
-    simulate(body, four_stores)
+    simulate(body, five_stores)

@@ -44,6 +44,11 @@ def with_settings(
         volume = msgspec.structs.replace(volume, last_use=volume.last_use + _USES_UNKNOWN)
     owner, notes = owner_of(earlier, volume.repository) if earlier else None, list[str]()
     evidence = Evidence(before, stack, has_missing_disk or was_omitted, owner)
+    count = len(volume.pool.automatic()) if volume.pool else 0
+    if evidence.may_be_outdated and volume.schedule and count > volume.schedule.keep:
+        schedule = msgspec.structs.replace(volume.schedule, keep=count)
+        volume = msgspec.structs.replace(volume, schedule=schedule)
+        notes.append(f"the schedule of volume {volume.name} now keeps all its {count} snapshots")
     for extension in extensions:
         volume, more = extension.recover_volume(volume, evidence)
         notes += more

@@ -41,6 +41,7 @@ from vastskyd.manager.rebuild.parity import (
     volume_layout,
     with_parity,
 )
+from vastskyd.manager.rebuild.pools import keep_unproven, newest_pool
 from vastskyd.manager.rebuild.settings import settle_identities, settle_services, with_settings
 from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
@@ -50,7 +51,6 @@ from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import DiskState, Extent, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
@@ -71,7 +71,6 @@ from vastskyd.model.units import align_up
 
 _EXPORT_KEY_DIGITS = 32
 _SHORT_ID = 8
-_STEPS_UNKNOWN = 1000
 
 
 class Rebuilt(msgspec.Struct, frozen=True):
@@ -112,6 +111,7 @@ class _Rebuilding:
         for extension in self._source.extensions:
             self._notes += extension.finish_recovery(self._transaction)
         self._notes += settle_identities(self._transaction)
+        self._notes += keep_unproven(self._transaction, self._inventories)
         self._notes += access.restore_key(self._source, self._transaction)
         self._release_unused()
         self._check_attached()
@@ -160,7 +160,7 @@ class _Rebuilding:
             attachment=attachment,
             created_s=self._source.now_s if before is None else before.created_s,
             transport=self._transport(volume) if before is None else before.transport,
-            pool=_pool(found, segments),
+            pool=newest_pool(found, segments),
             sector_bytes=newest.sector_bytes,
             key_id=max(f.record.key_id for f in found),
             unformatted={f.record.unformatted for f in found if f.record.key_id} == {True},
@@ -512,19 +512,6 @@ class _Rebuilding:
                     f"volume {volume.name}, segment {segment.index}: leg {leg.extent} is not on its"
                     " disk any more"
                 )
-
-
-def _pool(found: tuple[LocatedExtent, ...], segments: tuple[Segment, ...]) -> Pool | None:
-    """Returns the volume's thin pool according to the newest disk metadata.
-
-    An operation that was in progress when the database was lost may not be recorded on any disk, so
-    the next numbers are skipped.
-    """
-    known = [f.record.pool for f in found if f.record.pool is not None]
-    if not known or not any(segment.map_bytes for segment in segments):
-        return None
-    newest = max(known, key=lambda pool: (pool.last, pool.mapped, -len(pool.steps)))
-    return msgspec.structs.replace(newest, last=newest.last + _STEPS_UNKNOWN)
 
 
 def _was_used(stack: StackInventory | None, config: ExtentRecord) -> bool:

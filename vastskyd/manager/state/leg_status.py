@@ -3,13 +3,14 @@
 from collections.abc import Iterable
 
 from vastskyd.manager.state.caches import is_cached
+from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.disks import SERVING
+from vastskyd.model.cluster.disks import SERVING, DiskState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId
-from vastskyd.model.state.quorum import spare_legs
+from vastskyd.model.state.quorum import recovery_set, spare_legs
 from vastskyd.model.state.reported_state import (
     ExtentCondition,
     ExtentStatus,
@@ -105,6 +106,15 @@ def recorded_legs(context: PlanningContext, segment: Segment) -> set[ExtentId]:
         if (status := extent_status(context, leg.extent)) is not None
         and status.set_revision >= segment.revision
     }
+
+
+def may_be_outdated(records: ClusterState, volume: Volume) -> bool:
+    """Returns whether a disk that the database rebuild has not seen may have a newer record of the
+    volume. No rule deletes any of its data then."""
+    doubtful = [segment for segment in volume.active_segments() if segment.in_doubt]
+    disks = (records.disk_of(extent) for each in doubtful for extent in recovery_set(each))
+    is_unseen = any(disk is None or disk.state is DiskState.UNSEEN for disk in disks)
+    return is_unseen or not all(segment.legs for segment in doubtful)
 
 
 def lacks_legs(context: PlanningContext, volume: Volume) -> bool:

@@ -151,6 +151,7 @@ class Pool(SparseRecord):
         "backups": 2,
         "unzeroed": 2,
         "block_bytes": 2,
+        "skipped": 4,
     }
 
     device: int
@@ -176,6 +177,8 @@ class Pool(SparseRecord):
     must not get such a pool: its scrub would report and repair those blocks."""
     block_bytes: int = POOL_BLOCK_BYTES
     """It never changes. Only an unzeroed pool has another size, which keeps it from 0.3.0 too."""
+    skipped: int = 0
+    """How much database rebuilds have added to `last` since the latest step."""
 
     def automatic(self) -> list[Snapshot]:
         """Returns the scheduled snapshots in the order of their creation, whatever their times."""

@@ -18,6 +18,7 @@ from vastskyd.manager.rules.pools.thin_pools import with_pool, with_step, withou
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
+from vastskyd.manager.state.leg_status import may_be_outdated
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.manager.state.space.pool_growth import snapshot_error
@@ -121,7 +122,8 @@ def delete_backup_snapshots(context: PlanningContext) -> None:
     for volume in context.volumes():
         if volume.backups:
             _drop_bases(context, volume)
-        if volume.pool is not None and volume.pool.backups and not volume.restoring:
+        has_devices = volume.pool is not None and volume.pool.backups
+        if has_devices and not (volume.restoring or may_be_outdated(context.records, volume)):
             _delete_unused(context, context.records.volumes[volume.id])
 
 

@@ -16,7 +16,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType
 from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.indexes import GROWN_POOL
-from vastskyd.manager.state.leg_status import recorded_legs
+from vastskyd.manager.state.leg_status import may_be_outdated, recorded_legs
 from vastskyd.manager.state.pools import allocated, is_thin, pool_report, thin_data_bytes
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.support import all_managers, check_cluster, hosts_without
@@ -80,7 +80,7 @@ def being_prepared(_context: PlanningContext, clone: Volume) -> ConflictError | 
         return None
     return ConflictError(
         f"the compaction of volume {clone.replaces.name} is being prepared",
-        hint="try again shortly, or cancel its job: `vastskyctl job list --running` shows it",
+        hint=f"try again shortly, or cancel it with `vastskyctl volume delete {clone.name}`",
     )
 
 
@@ -95,6 +95,8 @@ def replace_sources(context: PlanningContext) -> None:
             context.records.put(replace(renamed, replaces=None) if is_final else renamed)
         elif source.user_attachment():  # an older manager has let a store adopt it
             abandon_clone(context, clone, BusyError(f"volume {name} was attached meanwhile"))
+        elif not context.running_jobs(JobKind.COMPACT, subject=clone.id):
+            continue  # a database rebuild could not tell which of the two is current
         elif is_mapped(context, clone) and all(_is_stored(context, s) for s in clone.segments):
             _succeed(context, source, replace(clone, name=name))
 
@@ -128,6 +130,12 @@ def undo_prepared(records: Transaction) -> Iterator[str]:
         source = records.volumes.get(clone.replaces.source if clone.replaces else VolumeId(by_name))
         if source is None or source.deleting or clone.user_attachment():
             continue
+        if may_be_outdated(records, source):
+            yield (
+                f"volume {clone.name} may have replaced volume {source.name}, so both are kept:"
+                " add the missing hosts, or delete it"
+            )
+            continue
         for each in (clone, *(e for e in records.extents.values() if e.volume == clone.id)):
             records.delete(each)
         if clone.replaces and clone.name == clone.replaces.name:
@@ -143,6 +151,13 @@ def name_replacements(records: Transaction) -> None:
             source = records.volumes.get(clone.replaces.source)
             if source is None or source.deleting:
                 records.put(_with_final_name(records, clone, clone.replaces.name))
+
+
+def end_preparation(records: Transaction, source: Volume) -> None:
+    """Makes the clone of a deleted source final, so that it stays if the source is kept too."""
+    for clone in list(records.volumes.values()):
+        if clone.replaces is not None and clone.replaces.source == source.id:
+            records.put(replace(clone, replaces=None))
 
 
 def _follow(context: PlanningContext, job: Job) -> None:

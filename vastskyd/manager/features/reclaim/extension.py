@@ -9,6 +9,7 @@ from vastskyd.manager.rules.deletion import delete_detached, is_needed
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension, Phase
+from vastskyd.manager.state.leg_status import may_be_outdated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Volume
 
@@ -27,13 +28,14 @@ def delete_unused(context: PlanningContext) -> None:
 def _finish_recovery(records: Transaction) -> Iterator[str]:
     """Keeps the deleted volumes that may have the only data of a clone or snapshot."""
     yield from compaction.undo_prepared(records)
+    compaction.name_replacements(records)
     for volume in [each for each in records.volumes.values() if each.deleting]:
         sources = () if volume.pool is None else volume.pool.clones
         related = (volume, *(records.volumes.get(each.clone) for each in sources))
-        if not all(each and all(segment.legs for segment in each.segments) for each in related):
+        if any(each is None or may_be_outdated(records, each) for each in related):
+            compaction.end_preparation(records, volume)
             records.put(replace(volume, deleting=False))
             yield f"volume {volume.name} is kept, because it or a clone of it was not found in full"
-    compaction.name_replacements(records)
 
 
 RECLAIM = Extension[PlanningContext](

@@ -15,6 +15,7 @@ import msgspec
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.redundancy import end_rebuilds, is_gone, note_dropout
 from vastskyd.manager.state.alignment import copy_obstacle
+from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.leg_status import needs_migration, recorded_legs, volume_status
 from vastskyd.manager.state.space.geometry import with_own_layout
@@ -250,7 +251,8 @@ def begin_change(
     volume = context.records.volumes[volume_id]
     segment = volume.segments[index]
     unwritten = volume.epoch == 0 or not segment.initialised
-    if segment.in_doubt or (unwritten and volume.attachment is not None):
+    is_unsettled = segment.in_doubt and not _is_unrecorded(context, segment)
+    if is_unsettled or (unwritten and volume.attachment is not None):
         return True
     if not unwritten and _is_busy(context, volume, segment):
         return True
@@ -272,12 +274,19 @@ def begin_change(
     return True
 
 
+def _is_unrecorded(context: PlanningContext, segment: Segment) -> bool:
+    """Returns whether it is a clone's segment, which no disk records until it has new legs."""
+    return any(is_on_source(context, leg) for leg in segment.legs)
+
+
 def _is_busy(
     context: PlanningContext, volume: Volume, segment: Segment, budget: CopyBudget | None = None
 ) -> bool:
     """Returns whether another segment of the volume is being copied, its head cannot copy, or the
     segment's disks are at their limit of copies. `budget` is a current `_change_budget`.
     """
+    if _is_unrecorded(context, segment):
+        return False
     if any(other.change is not None for other in volume.segments) or copy_obstacle(context, volume):
         return True
     return not (budget or _change_budget(context)).allows(disks_of(context, segment.in_sync()))

@@ -73,7 +73,7 @@ def _follow_volume(
     by_index = {segment.index: segment for segment in status.segments}
     for segment in volume.active_segments():
         reported = by_index.get(segment.index)
-        if reported is None:
+        if reported is None or not segment.legs:  # a database rebuild has not seen its disks
             continue
         changes = legs_leaving(
             segment, reported, drops_legs=head_drops_legs(context, volume, segment)

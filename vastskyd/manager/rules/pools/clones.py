@@ -13,7 +13,7 @@ from vastskyd.manager.state.pools import PoolSpace, allocated
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.space.new_segments import place_more
 from vastskyd.model.clone_sources import source_disk
-from vastskyd.model.cluster.disks import Extent, ExtentState
+from vastskyd.model.cluster.disks import DiskState, Extent, ExtentState
 from vastskyd.model.cluster.jobs import CLONE_JOBS, JobKind
 from vastskyd.model.cluster.layouts import SINGLE_COPY
 from vastskyd.model.cluster.pools import (
@@ -95,9 +95,16 @@ def follow_clones(context: PlanningContext) -> None:
             _follow_overflow(context, context.records.volumes[volume.id], source)
             current = context.records.volumes[volume.id]
             is_used = context.records.extents_on(source_disk(volume.id, source.device))
-            if current.pool is not None and not is_used:
+            if current.pool is not None and not is_used and not _may_return(context, source):
                 pool = _without_source(current.pool, source.device)
                 context.records.put(msgspec.structs.replace(current, pool=pool))
+
+
+def _may_return(context: PlanningContext, source: CloneSource) -> bool:
+    """Returns whether disks that a database rebuild has not seen may have a clone that needs it."""
+    if clone := context.records.volumes.get(source.clone):
+        return not all(segment.legs for segment in clone.segments)
+    return any(disk.state is DiskState.UNSEEN for disk in context.records.disks.values())
 
 
 def _forget_near(context: PlanningContext, clone: Volume) -> None:

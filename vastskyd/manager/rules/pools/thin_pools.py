@@ -45,7 +45,7 @@ def new_pool(context: PlanningContext, size_bytes: int, standby: tuple[NodeId, .
 
 def with_step(pool: Pool, kind: StepKind, device: int) -> Pool:
     step = PoolStep(number=pool.last + 1, kind=kind, device=device)
-    return msgspec.structs.replace(pool, last=step.number, steps=(*pool.steps, step))
+    return msgspec.structs.replace(pool, last=step.number, skipped=0, steps=(*pool.steps, step))
 
 
 def without_device(pool: Pool, device: int) -> Pool:

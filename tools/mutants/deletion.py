@@ -1,0 +1,76 @@
+"""Mutants of the evidence that rules need before they delete or overwrite data."""
+
+from tools.mutants.mutant import Mutant, mutant
+
+_TESTS = "tests/sim/test_automatic_deletion.py::test_"
+
+
+def _mutant(name: str, off: str, file: str, change: tuple[str, str], test: str) -> Mutant:
+    return mutant(f"deletion-{name}", off, f"vastskyd/manager/{file}", change, _TESTS + test)
+
+
+MUTANTS = (
+    _mutant(
+        "after-failed-snapshot",
+        "a volume is deleted although the snapshot that was to remain has failed",
+        "rules/pools/growth.py",
+        ("if volume.deleting and not has_metadata(volume):", "if False:"),
+        "data_survives[first-snapshot-and-delete-outage]",
+    ),
+    _mutant(
+        "of-the-last-snapshot",
+        "a schedule deletes its only snapshot before the next exists",
+        "rules/pools/snapshot_schedule.py",
+        ("max(1, schedule.keep - 1))", "schedule.keep - 1 or -1)"),
+        "last_scheduled_snapshot_remains_until_its_successor_exists",
+    ),
+    _mutant(
+        "of-a-used-compaction",
+        "a stale disk makes a rebuild drop the clone that has replaced a volume",
+        "features/reclaim/compaction.py",
+        ("if may_be_outdated(records, source):", "if False:"),
+        "data_survives[compact-stale-midway-alone]",
+    ),
+    _mutant(
+        "by-an-older-pool-record",
+        "a volume is deleted by a pool record that predates its last snapshot",
+        "rebuild/pools.py",
+        ("volume.name in names or ", "True or "),
+        "deleted_volume_is_kept_if_no_disk_has_recorded_its_snapshot",
+    ),
+    _mutant(
+        "by-skipped-steps",
+        "the pool record of an incomplete rebuild hides the snapshots of a returning host",
+        "rebuild/pools.py",
+        ("pool.last - pool.skipped", "pool.last"),
+        "data_survives[snapshot-stale-alone]",
+    ),
+    _mutant(
+        "of-backup-devices",
+        "a stale pool record decides which thin devices are unused",
+        "features/backups/snapshots.py",
+        (" or may_be_outdated(context.records, volume)", ""),
+        "data_survives[snapshot-stale-alone]",
+    ),
+    _mutant(
+        "of-a-clone-source",
+        "the contents of a clone are deleted while its hosts are unseen",
+        "rules/pools/clones.py",
+        (" and not _may_return(context, source)", ""),
+        "source_keeps_the_contents_of_an_unseen_clone",
+    ),
+    _mutant(
+        "of-a-clone-record",
+        "a rebuild wipes the only extents that record a clone, and places no others",
+        "rules/legs/layout_changes.py",
+        ("any(is_on_source(context, leg) for leg in segment.legs)", "False"),
+        "disks_record_a_waiting_clone_again_after_a_rebuild",
+    ),
+    _mutant(
+        "of-an-unseen-segment",
+        "empty legs replace those of a segment whose hosts are all unseen",
+        "rules/legs/redundancy.py",
+        ("reported is None or not segment.legs:", "reported is None:"),
+        "data_survives[clone-and-delete-pool-unseen]",
+    ),
+)
