@@ -18,7 +18,7 @@ from vastskyd.model.units import GIB, MIB
 
 
 @pytest.mark.default_cases("stage")
-@pytest.mark.parametrize("step", ["stage", "publish on the head", "publish on a user"])
+@pytest.mark.parametrize("step", ["stage", "stage on the head", "publish on a user"])
 def test_cut_off_user_is_fenced_before_a_pod_starts(tmp_path: Path, step: str) -> None:
     async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
         third, hosts = Driver(cluster, "h3", tmp_path), cluster.world.hosts
@@ -30,7 +30,7 @@ def test_cut_off_user_is_fenced_before_a_pod_starts(tmp_path: Path, step: str) -
         late = cluster.spawn(cluster.checker.write("h2", "v", 1))
         await asyncio.sleep(15)
         driver = first if "head" in step else third
-        await (driver.stage if step == "stage" else driver.publish)("v", SHARED)
+        await (driver.stage if "stage" in step else driver.publish)("v", SHARED)
         assert [use.node for use in cluster.state_of("v").uses] == ["h1", "h3"]
         await hosts["h3"].write("v", 1, 7)
         cluster.world.heal()

@@ -47,7 +47,7 @@ MUTANTS = (
         "a pod starts while the head still executes the requests of a replaced one",
         "vastskyd/manager/rules/attachment/uses.py",
         ("use) and not revoked_users(volume):", "use):"),
-        f"{_FAILURES}::test_cut_off_user_is_fenced_before_a_pod_starts[publish on the head]",
+        f"{_FAILURES}::test_cut_off_user_is_fenced_before_a_pod_starts[stage on the head]",
     ),
     mutant(
         "csi-unstages-a-published-volume",
