@@ -157,6 +157,18 @@ def test_no_all_clear_while_problems_may_be_hidden(
     assert [hook.poll(now_s) for now_s in (410, 470)] == [[], ["cluster-unreachable-resolved"]]
 
 
+def test_the_program_can_be_tested(run: Run, hook: Hook) -> None:
+    command = ("events", "--exec", str(hook.program), "--test")
+    assert run(*command).exit_code == 0
+    assert hook.program.with_suffix(".log").read_text() == "test\n"
+    hook.program.write_text("#!/bin/sh\nexit 3\n")
+    done = run(*command)
+    assert (done.exit_code, "failed with status 3" in done.stderr) == (1, True)
+    hook.program.write_bytes(PROGRAM.replace("\n", "\r\n").encode())
+    done = run(*command[:-1])
+    assert (done.exit_code, "Windows line endings" in done.stderr) == (2, True)
+
+
 def test_a_stopped_vastskyd_is_reported(hook: Hook) -> None:
     assert [hook.poll(now_s) for now_s in (0, 60, 120)] == [[], ["cluster-unreachable"], []]
 

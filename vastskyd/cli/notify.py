@@ -14,7 +14,7 @@ from vastskyd.cli.output.text import cell, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.records import Severity
-from vastskyd.model.errors import InvalidError, VastskyError
+from vastskyd.model.errors import FailedError, InvalidError, VastskyError
 
 POLL_S = 10.0
 LASTING_S = 60.0
@@ -52,6 +52,13 @@ class Notifier:
             while True:
                 self.poll(client, time.monotonic())
                 time.sleep(POLL_S)
+
+    def test(self) -> None:
+        message = f"test notification from {os.uname().nodename}"
+        if status := self._run(_event(Severity.INFO, "test", "", message)):
+            hint = "it must exit with status 0; 126 and 127 mean that a command could not be run"
+            raise FailedError(f"{self._program} failed with status {status}", hint=hint)
+        say(f"{self._program} accepted a test notification")
 
     def poll(self, client: Client, now_s: float) -> None:
         is_complete = False

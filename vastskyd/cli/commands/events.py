@@ -46,6 +46,7 @@ def _since_s(ctx: click.Context, param: click.Parameter, value: str | None) -> f
         help="Run PROGRAM for each new event and lasting problem, until Ctrl-C.")  # fmt: skip
 @option("--cursor-file", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE",
         help="With --exec: keep the position in FILE, and resume from there.")  # fmt: skip
+@option("--test", is_flag=True, help="With --exec: run PROGRAM once, for a test event.")
 @json_option
 def events(
     *,
@@ -56,6 +57,7 @@ def events(
     severity: str,
     program: Path | None,
     cursor_file: Path | None,
+    test: bool,
     as_json: bool,
 ) -> None:
     """Print the cluster's recent events, oldest first.
@@ -64,19 +66,23 @@ def events(
     Examples:
       vastskyctl events --follow -n 5
       vastskyctl events --subject data --severity warning
+      vastskyctl events --exec /etc/vastsky/notify --test
 
     With --json: EventList; one Event per line with --follow.
     \f
     vastskyd(8) lists the kinds of events, and describes PROGRAM under vastsky-notify.service.
     """
     lines = (BATCH if since else 20) if lines is None else lines
-    if (program and (about or since)) or (cursor_file and not program):
-        raise click.UsageError("--cursor-file needs --exec, which excludes --subject and --since")
+    if (program and (about or since)) or ((cursor_file or test) and not program):
+        message = "--cursor-file and --test need --exec, which excludes --subject and --since"
+        raise click.UsageError(message)
     if program:
         from vastskyd.cli.notify import Notifier  # noqa: PLC0415 - slow to load
 
         wanted = requests.ListEvents(severity=Severity(severity), limit=BATCH)
-        Notifier(program, wanted, cursor_file).run()
+        notifier = Notifier(program, wanted, cursor_file)
+        (notifier.test if test else notifier.run)()
+        return
     with connect() as client:
         wanted = requests.ListEvents(subject=about, severity=Severity(severity))
         # At least one: --follow continues after its number.
