@@ -149,7 +149,10 @@ function ioTile(volumes) {
 const swatch = kind => h("span", { class: `swatch ${kind}` });
 
 const clusterTolerance = status => toleranceText(status) && [
-    toleranceText(status), status.volumes_single > 0 && [" ", _("Volumes with a single copy are not counted.")]];
+    status.blocking_manager
+        ? format(_("Writes block if $0, the only manager, fails. Use three managers."), status.blocking_manager)
+        : toleranceText(status),
+    status.volumes_single > 0 && [" ", _("Volumes with a single copy are not counted.")]];
 
 function capacityTile(status) {
     const parts = [

@@ -194,7 +194,7 @@ def test_reserve_of_a_pool_leaves_space_for_other_backups(free_mib: int) -> None
         await asyncio.sleep(30)
         status = await cluster.status()
         assert before.free_bytes - status.free_bytes < 3 * 2 * 100 * MIB
-        assert any("nearly full" in note for note in status.notes)
+        assert any("nearly full" in each for each in status.problems)
         if free_mib > 1000:
             await cluster.do(BACK_UP)
         else:

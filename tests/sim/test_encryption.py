@@ -136,7 +136,8 @@ def test_head_without_the_key_is_refused_skipped_and_reported() -> None:
         await written(cluster, standby=(MANAGER,))
         await lose_key(cluster, MANAGER)
         assert await problems(cluster) == [
-            f"node h1 lacks key {KEY_ID}, and cannot unlock volume v"
+            f"node h1 lacks key {KEY_ID}, and cannot unlock volume v",
+            "no usable standby head for v",
         ]
         for request in (
             requests.FailoverVolume(volume="v", head=MANAGER),

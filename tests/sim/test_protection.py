@@ -6,27 +6,14 @@ import pytest
 
 from tests.sim.cluster import APART, REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.hosts import maintain, skip
+from tests.sim.fixtures.protection import has_problems, hosts
 from tests.sim.fixtures.volumes import simulate
 from tests.sim.served import problem_kinds
-from tests.sim.shapes import converged
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import FailureDomain, Role
+from vastskyd.model.cluster.records import FailureDomain, Layout, Role
 from vastskyd.model.units import MIB
 from vastskyd.simulator.peers import SimPeers
-from vastskyd.simulator.world import PLAIN_HARDWARE
-
-
-def hosts(count: int, **options: object) -> SimCluster:
-    return converged(1, count, disks=1, disk_bytes=128 * MIB, hardware=PLAIN_HARDWARE, **options)
-
-
-async def has_problems(cluster: SimCluster, *kinds: str, within_s: float = 40.0) -> dict[str, str]:
-    async def has_exactly() -> bool:
-        return set(await problem_kinds(cluster)) == set(kinds)
-
-    await cluster.until(f"the problems are {kinds}", within_s, has_exactly)
-    return await problem_kinds(cluster)
 
 
 async def largest_bytes(cluster: SimCluster) -> int:
@@ -111,6 +98,21 @@ def test_two_machines_with_one_identity(monkeypatch: pytest.MonkeyPatch) -> None
         assert found["node-duplicate"].endswith("10.0.0.2 is connected, and 10.0.0.9 is refused")
 
     simulate(body, lambda: hosts(2))
+
+
+@pytest.mark.parametrize(
+    ("managers", "copies", "layout", "blocking"),
+    [(1, 2, "raid1", "n1"), (1, 3, "raid1", ""), (1, 3, "mirror", "n1"), (3, 2, "raid1", "")],
+)
+def test_the_only_manager_is_named(managers: int, copies: int, layout: str, blocking: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        cluster.layout = Layout(layout)
+        await cluster.create("v", 48 * MIB, copies)
+        status = await cluster.status()
+        assert (status.health, status.blocking_manager) == ("ok", blocking)
+        assert any("three managers" in note for note in status.notes) is bool(blocking)
+
+    simulate(body, lambda: hosts(3, managers=managers))
 
 
 @pytest.mark.parametrize("is_attached", [False, True])

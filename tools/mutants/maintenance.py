@@ -51,4 +51,25 @@ MUTANTS = (
         ),
         f"{_TESTS}::test_a_head_that_dies_while_its_volume_moves_is_replaced",
     ),
+    mutant(
+        "maintenance-host-keeps-the-only-copy",
+        "fewer copies leave the last one on a host that may be switched off",
+        "vastskyd/manager/rules/legs/migration.py",
+        ("bool(in_maintenance(context, [leg])),", ""),
+        "tests/sim/test_protection.py::test_copies_in_maintenance_are_removed_first[s1-False]",
+    ),
+    mutant(
+        "the-only-standby-head-is-removed",
+        "volumes lose their failover without a word",
+        "vastskyd/manager/rules/hosts/nodes.py",
+        ("exposed = _only_standby_for(context, node.id)", "exposed = {}"),
+        "tests/sim/test_failover_status.py::test_removing_the_only_standby_head",
+    ),
+    mutant(
+        "a-clone-displaces-a-session",
+        "two machines with one identity take turns as the node",
+        "vastskyd/peers/hello.py",
+        ("await check(peer)", "pass"),
+        "tests/peers/test_hub.py::test_a_second_machine_does_not_displace_a_working_session[another]",
+    ),
 )

@@ -190,7 +190,7 @@ def _call(
     )
     reply = _reply(bus, call, deadline_s)
     if not method.outputs or (reply.body == [NO_OBJECT] and getattr(request, "dry_run", False)):
-        return requests.Done(changed=reply.changed)
+        return requests.Done(changed=reply.changed, warnings=reply.warnings)
     if not method.starts_job:
         return method.read_answer(reply.body)
     started = ObjectRef.parse(reply.body[0])
@@ -200,7 +200,7 @@ def _call(
     found = _call(bus, deadline_s, show)
     if not isinstance(found, views.JobList):
         raise TypeError(f"ShowJob is answered by {type(found).__name__}")
-    return requests.JobStarted(job=found.jobs[0], changed=reply.changed)
+    return requests.JobStarted(job=found.jobs[0], changed=reply.changed, warnings=reply.warnings)
 
 
 def _reply(bus: BlockingConnection, call: Call, deadline_s: float) -> Reply:

@@ -14,7 +14,7 @@ from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.validation import validate, validate_names
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import KINDS, Job, JobState
+from vastskyd.model.cluster.jobs import KINDS, Job, JobKind, JobState
 from vastskyd.model.errors import DeniedError, UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
@@ -22,7 +22,8 @@ from vastskyd.model.record import Record
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
-WAIT_S = 20.0  # the manager answers earlier if the job has changed
+WAIT_S = 5.0  # the manager answers earlier if the job has changed
+STALLED_S = 4.0
 QUICK_S = 0.5  # no progress bar for shorter jobs
 PAUSE_S = 0.2
 RECONNECT_S = 60.0  # long enough for the manager or vastskyd to restart
@@ -269,11 +270,28 @@ def _wait(client: "Client", job: Job, until: Callable[[], bool] | None, *, quiet
     if quiet:
         return _wait_for_end(client, job, until=until)
     if not sys.stderr.isatty():
-        return _wait_for_end(client, job, _with_hint(lambda _: None), until)
+        return _wait_for_end(client, job, _with_hint(_reason_printer()), until)
     from vastskyd.cli.output.progress_bar import JobBar  # noqa: PLC0415 - rich is slow to load
 
     with JobBar() as progress:
         return _wait_for_end(client, job, _with_hint(progress.show), until)
+
+
+def _reason_printer() -> Callable[[Job], None]:
+    """Returns a function that prints each reason once for which a job does not advance."""
+    last, since_s, printed = (0, ""), 0.0, set()
+
+    def show(job: Job) -> None:
+        nonlocal last, since_s
+        reason = re.sub(r"\d+", "", job.message)  # without countdowns
+        waits = "wait" in reason or job.kind in (JobKind.RETIRE, JobKind.MAINTAIN)
+        if last != (job.done_bytes, reason):
+            last, since_s = (job.done_bytes, reason), time.monotonic()
+        elif waits and reason not in printed and time.monotonic() - since_s >= STALLED_S:
+            printed.add(reason)
+            say(f"{job.kind} {job.about}: {job.message}", err=True)
+
+    return show
 
 
 def _with_hint(show: Callable[[Job], None]) -> Callable[[Job], None]:

@@ -31,6 +31,7 @@ class Outcome(msgspec.Struct):
     has_json: bool = False
     excused: list[VastskyError] = []
     skipped: set[str] = set()
+    warnings: list[str] = []
 
 
 def outcome() -> Outcome:
@@ -57,6 +58,10 @@ def observe(client: Asker, request: Record, result: Record | VastskyError) -> No
         is_dry_run = click.get_current_context().params.get("dry_run")
         if is_dry_run or not getattr(request, "dry_run", False):
             outcome().changed = outcome().changed or getattr(result, "changed", True)
+            for each in getattr(result, "warnings", ()):
+                if each not in outcome().warnings:
+                    outcome().warnings.append(each)
+                    click.echo(f"warning: {each}", err=True)
 
 
 def _exists(client: Asker, request: Record) -> bool:

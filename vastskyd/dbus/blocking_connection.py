@@ -8,6 +8,7 @@ import os
 import socket
 import struct
 import time
+from collections import deque
 from typing import Any, NamedTuple
 
 from jeepney import DBusAddress, HeaderFields, MessageFlag, Parser, new_method_call
@@ -38,6 +39,7 @@ class Reply(NamedTuple):
     error_name: str
     body: list[Any]
     changed: bool = True  # False if its sender has sent the signal Unchanged for the call
+    warnings: tuple[str, ...] = ()
 
 
 class BlockingConnection:
@@ -72,7 +74,7 @@ class BlockingConnection:
     def call(self, call: Call, deadline_s: float) -> Reply:
         """Returns the reply, which may be an error."""
         self._serial += 1
-        unchanged_by = set()  # any local user can send a signal
+        signals = deque[tuple[str, Any]](maxlen=100)  # with the sender, who may be any local user
         try:
             self._send(_serialize(call, self._serial), deadline_s)
             while True:
@@ -82,10 +84,13 @@ class BlockingConnection:
                     continue
                 field = message.header.fields.get
                 if field(HeaderFields.reply_serial) == self._serial:
-                    changed = field(HeaderFields.sender) not in unchanged_by
-                    return Reply(field(HeaderFields.error_name, ""), _unwrap(message.body), changed)
-                if (field(HeaderFields.member), message.body) == ("Unchanged", (self._serial,)):
-                    unchanged_by.add(field(HeaderFields.sender))
+                    own = [each for sender, each in signals if sender == field(HeaderFields.sender)]
+                    warnings = tuple(each[1] for each in own if each[0] == "Warning")
+                    error, body = field(HeaderFields.error_name, ""), _unwrap(message.body)
+                    return Reply(error, body, ("Unchanged",) not in own, warnings)
+                if message.body[:1] == (self._serial,):
+                    signal = (field(HeaderFields.member), *message.body[1:])
+                    signals.append((field(HeaderFields.sender), signal))
         except BaseException:
             self.close()  # a message may have been sent only in part
             raise

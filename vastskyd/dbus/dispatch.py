@@ -137,7 +137,9 @@ class Service:
         if isinstance(answer, requests.JobStarted) and answer.job.id:
             self._jobs.track(answer.job)
         if not getattr(answer, "changed", True):  # the signatures of replies cannot be extended
-            self._exported.send_unchanged(call)
+            self._exported.send_to_caller(call, "Unchanged")
+        for warning in getattr(answer, "warnings", ()):
+            self._exported.send_to_caller(call, "Warning", warning)
         return method.out_signature, method.answer_body(answer)
 
     async def _authorize(self, method: Method, ref: ObjectRef | None, call: Message) -> Record:

@@ -80,8 +80,9 @@ class ExportedObjects:
         if before is not None:
             self._send_changes(ROOT, MANAGER, before.values, self._host.values)
 
-    def send_unchanged(self, call: Message) -> None:
-        signal = Message.new_signal(ROOT, MANAGER.name, "Unchanged", "u", [call.serial])
+    def send_to_caller(self, call: Message, name: str, *texts: str) -> None:
+        body = [call.serial, *map(clean_text, texts)]
+        signal = Message.new_signal(ROOT, MANAGER.name, name, "u" + "s" * len(texts), body)
         signal.destination = call.sender
         self._emit(signal)
 

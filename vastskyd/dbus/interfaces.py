@@ -218,6 +218,11 @@ MANAGER = Interface(
             "Unchanged", "Reports that the call with this serial number found nothing to change."
             " Sent only to the caller, before the reply.", (("serial", "u"),),
         ),
+        Signal(
+            "Warning", "Reports a consequence of the call with this serial number, or what the job"
+            " of a dry run would wait for. Sent only to the caller, before the reply.",
+            (("serial", "u"), ("message", "s")),
+        ),
     ),
 )  # fmt: skip
 

@@ -12,6 +12,7 @@ from vastskyd.manager.rules.attachment.states import refuse_detach
 from vastskyd.manager.rules.hosts.disk_retirement import (
     cancel_retirement,
     follow_retirement,
+    retirement_obstacle,
     retirement_progress,
 )
 from vastskyd.manager.rules.hosts.managers import change_progress
@@ -24,7 +25,9 @@ from vastskyd.model.cluster.jobs import JobKind
 
 JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
     JobKind.ENROL: JobType(progress.enrol_progress),
-    JobKind.RETIRE: JobType(retirement_progress, cancel_retirement, follow_retirement, Phase.LEGS),
+    JobKind.RETIRE: JobType(
+        retirement_progress, cancel_retirement, follow_retirement, Phase.LEGS, retirement_obstacle
+    ),
     JobKind.CREATE: JobType(of_volume(progress.create_progress), jobs.cancel_create),
     JobKind.DELETE: JobType(of_volume(progress.delete_progress)),
     JobKind.ATTACH: JobType(of_volume(progress.attachment_progress), jobs.cancel_attach),
@@ -44,6 +47,8 @@ JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
     ),
     JobKind.CLONE: JobType(of_volume(progress.copy_progress)),
     JobKind.NODE: JobType(node_progress, follow=follow_node),
-    JobKind.MAINTAIN: JobType(progress.maintain_progress, jobs.cancel_maintenance),
+    JobKind.MAINTAIN: JobType(
+        progress.maintain_progress, jobs.cancel_maintenance, obstacle=progress.maintenance_obstacle
+    ),
     JobKind.MANAGE: JobType(lambda context, _: (0, change_progress(context)), cancel_change),
 }

@@ -24,7 +24,7 @@ from vastskyd.manager.commands.dispatch import execute, without_effect
 from vastskyd.manager.commands.join import Issuer, join
 from vastskyd.manager.derived import views
 from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
-from vastskyd.manager.derived.job_progress import with_progress
+from vastskyd.manager.derived.job_progress import with_obstacle, with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.early_requests import PAUSE_S, WAIT_MAX_S, answer_after_reports
@@ -543,7 +543,8 @@ class Manager:
 
     async def _execute_change(self, request: requests.ChangeRequest, deadline_s: float) -> Record:
         if request.dry_run:
-            return without_effect(execute(self._context(), self._issuer, request))
+            context = self._context()
+            return without_effect(with_obstacle(context, execute(context, self._issuer, request)))
 
         def change(context: PlanningContext) -> Record | None:
             if self._clock.monotonic_s() < deadline_s and is_early_deletion(context, request):

@@ -169,9 +169,10 @@ def _show_one(
 def remove(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None:
     """Remove nodes from the cluster.
 
-    An online node must have no disks and no attached volumes. A node that has been unreachable for
-    30 s is removed together with them: its legs are rebuilt on other disks, and its volumes can
-    be attached elsewhere. A node that holds the only copy of a volume is refused.
+    An online node must have no disks and no attached volumes, and be no volume's only standby head.
+    A node that has been unreachable for 30 s is removed regardless: its legs are rebuilt on other
+    disks, and its volumes can be attached elsewhere. A node that holds the only copy of a volume is
+    refused.
 
     \b
     Examples:

@@ -129,6 +129,9 @@ def _volumes(view: views.ClusterStatus) -> str:
 
 def _tolerance(view: views.ClusterStatus) -> str:
     others = " (not counting single copies)" if view.volumes_single else ""
+    if view.blocking_manager:
+        survived = f"data survives the loss of {view.tolerated_failures} of the hosts{others}"
+        return f"writes block if {view.blocking_manager} fails; {survived}"
     return may_fail(view.tolerated_failures) + (others if view.tolerated_failures else "")
 
 

@@ -80,6 +80,8 @@ def print_json(record: Record, *, one_line: bool = False, changed: bool | None =
     members, state = msgspec.to_builtins(record), outcome()
     if (changed, state.changed) != (None, None):
         members["changed"] = bool(changed or state.changed)
+    if state.warnings:
+        members["warnings"] = state.warnings
     if isinstance(error := sys.exception(), click.UsageError):
         error = InvalidError(error.format_message(), hint="see `vastskyctl COMMAND --help`")
     if isinstance(error, VastskyError) and error not in state.excused:

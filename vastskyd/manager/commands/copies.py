@@ -12,6 +12,7 @@ from vastskyd.manager.rules.legs.copy_changes import (
     with_geometry,
 )
 from vastskyd.manager.rules.legs.layout_changes import begin_change, new_legs_fit
+from vastskyd.manager.rules.legs.migration import in_maintenance, worst_leg
 from vastskyd.manager.rules.legs.widening import widest
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.alignment import copy_obstacle
@@ -41,6 +42,7 @@ from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
     FailureDomain,
     Layout,
+    LegState,
     Segment,
     Volume,
 )
@@ -121,7 +123,22 @@ def _change(
         message += sector_size_note(context, volume) + class_note(volume.disk_class)
         raise with_absences(context, NoSpaceError(message, hint=_space_hint(context)))
     _place(context, changed, more_copies=copies > volume.copies and not has_parity)
+    if copies < volume.copies and not has_parity:
+        _warn_of_maintenance(context, changed)
     return start_change(context, volume, context.records.volumes[volume.id])
+
+
+def _warn_of_maintenance(context: PlanningContext, volume: Volume) -> None:
+    """Warns if the last complete copy of a segment will be on a host in maintenance."""
+    hosts: set[str] = set()
+    for segment in volume.segments:
+        kept = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC]
+        while len(kept) > volume.copies:
+            kept.remove(worst_leg(context, kept))
+        if segment.layout is None and all(in_maintenance(context, [leg]) for leg in kept):
+            hosts |= in_maintenance(context, kept)
+    for host in sorted(hosts):
+        context.warnings.append(f"volume {volume.name} will need {host}, which is in maintenance")
 
 
 def _confirm(context: PlanningContext, volume: Volume, *, resumes: bool) -> Job:

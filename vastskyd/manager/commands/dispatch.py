@@ -14,6 +14,7 @@ from vastskyd.model.api.requests import (
     AddStoreKey,
     ChangeRequest,
     CreateToken,
+    DetachVolume,
     Done,
     JobStarted,
     NewStore,
@@ -27,7 +28,7 @@ from vastskyd.model.api.views import ServedAt
 from vastskyd.model.cluster.jobs import KINDS, Job, JobState, Trait
 from vastskyd.model.cluster.manager_records import Remembered
 from vastskyd.model.errors import ConflictError, InvalidError
-from vastskyd.model.ids import JobId
+from vastskyd.model.ids import JobId, NodeId
 from vastskyd.model.protocol.levels import adapt, with_fixed_copies
 from vastskyd.model.protocol.peer_requests import method_of
 from vastskyd.model.record import Record
@@ -58,6 +59,11 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
             changed.discard("jobs")
     if isinstance(answer, Done | JobStarted | ServedAt):
         answer = msgspec.structs.replace(answer, changed=bool(changed))
+    head = records.nodes.get(NodeId(getattr(request, "head", "")))
+    if head and head.maintenance and not isinstance(request, DetachVolume):
+        context.warnings.append(f"{head.id} is in maintenance, and may be switched off at any time")
+    if isinstance(answer, Done | JobStarted):
+        answer = msgspec.structs.replace(answer, warnings=tuple(context.warnings))
     if request.idempotency_key:
         _remember(context, request, answer)
     return answer
@@ -66,7 +72,7 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
 def without_effect(answer: Record) -> Record:
     """Returns the answer to a dry run, without the job ids and secrets that were not stored."""
     if isinstance(answer, JobStarted):
-        return JobStarted(job=msgspec.structs.replace(answer.job, id=""), changed=answer.changed)
+        return msgspec.structs.replace(answer, job=msgspec.structs.replace(answer.job, id=""))
     if isinstance(answer, ServedAt):
         return msgspec.structs.replace(answer, secret="")
     return Token(token="") if isinstance(answer, Token) else answer

@@ -68,7 +68,7 @@ def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> N
 
 def set_standby(context: PlanningContext, request: requests.SetStandby) -> None:
     volume = context.records.volume(request.volume)
-    _change(context, volume, standby=request.heads)
+    _change(context, volume, standby=request.heads, lost_standby=False)
     message = f"volume {volume.name}: standby heads: {', '.join(request.heads) or 'none'}"
     context.event(Severity.INFO, "standby-set", volume.id, message)
 

@@ -3,6 +3,7 @@
 Neither is stored. Every running job has a message.
 """
 
+import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
@@ -12,6 +13,7 @@ from vastskyd.manager.derived.uses import shared_job_progress
 from vastskyd.manager.rules.attachment.attach import is_interrupted
 from vastskyd.manager.rules.attachment.states import awaited_source, fenced_legs
 from vastskyd.manager.rules.hosts.maintenance import maintenance_progress
+from vastskyd.manager.rules.hosts.switch_off import legs_of, obstacles
 from vastskyd.manager.rules.legs.balance import moves_of
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes, wait_for_space
 from vastskyd.manager.rules.legs.scrub import scrub_progress
@@ -22,11 +24,14 @@ from vastskyd.manager.state.extension import Progress
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
 from vastskyd.manager.state.space.marks import new_legs, targets_of
+from vastskyd.manager.state.space.reserve import evacuation_shortage
+from vastskyd.model.api.requests import JobStarted
 from vastskyd.model.cluster.disks import Extent, ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.pools import snapshot_obstacle
 from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.record import Record
 from vastskyd.model.state.quorum import recovery_set
 from vastskyd.model.state.reported_state import ExtentCondition, LegCondition
 from vastskyd.model.times import format_duration
@@ -35,6 +40,8 @@ from vastskyd.model.units import format_size
 _RATE_AFTER_S = 1.0
 _LONG_S = 60.0
 _DISKS_NAMED_MAX = 2
+# The wording of state/absences.py and of `wait_for_space`.
+_LACKS = re.compile("unreachable|, which is |it waits ")
 
 
 def with_progress(context: PlanningContext, job: Job) -> Job:
@@ -55,6 +62,16 @@ def with_progress(context: PlanningContext, job: Job) -> Job:
         message=job.message or message or "finishing",
         hint=_thin_hint(context, job, expected_end_s - context.wall_s) or job.hint,
     )
+
+
+def with_obstacle(context: PlanningContext, answer: Record) -> Record:
+    """Adds what a dry run's job lacks, as opposed to the steps that it waits for in any case."""
+    if not isinstance(answer, JobStarted) or (job := answer.job).state is not JobState.RUNNING:
+        return answer
+    message, own = with_progress(context, job).message, context.job_types[job.kind].obstacle
+    why = (own and own(context, job)) or (message if _LACKS.search(message) else "")
+    more = [f"the job may have to wait: {why}"] if why else []
+    return msgspec.structs.replace(answer, warnings=(*answer.warnings, *more))
 
 
 def _rate(context: PlanningContext, job: Job, done_bytes: int) -> tuple[int, float]:
@@ -336,6 +353,14 @@ def enrol_progress(context: PlanningContext, job: Job) -> Progress:
 def maintain_progress(context: PlanningContext, job: Job) -> Progress:
     done_bytes, message = maintenance_progress(context, job)
     return done_bytes, waiting_for_nodes(context, [NodeId(job.subject)]) or message
+
+
+def maintenance_obstacle(context: PlanningContext, job: Job) -> str:
+    node = context.records.node(job.subject)
+    reasons = obstacles(context, node, node.maintenance) if node.maintenance else ()
+    lasting = "; ".join(each for each in reasons if "moving" not in each.split())
+    leaving = legs_of(context, node) if job.total_bytes else ()
+    return lasting or evacuation_shortage(context, leaving)
 
 
 _Describe = Callable[[PlanningContext, Job], Progress]

@@ -12,11 +12,12 @@ from vastskyd.manager.derived.health import (
     lacks_rebuild_space,
     smart_warnings,
 )
-from vastskyd.manager.derived.protection import clock_skew, indispensable_for
+from vastskyd.manager.derived.protection import clock_skew, indispensable_for, without_failover
 from vastskyd.manager.derived.space import lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
+from vastskyd.manager.rules.hosts.nodes import STANDBY_HINT
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
 from vastskyd.manager.rules.legs.scrub import undecided
@@ -28,6 +29,7 @@ from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.manager.state.services import mount_problem, service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
+from vastskyd.manager.state.space.racks import in_too_few_racks
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
@@ -87,6 +89,16 @@ def _of_protection(context: PlanningContext) -> Iterator[Problem]:
     ) -> Problem:
         return Problem(kind=kind, severity=severity, message=message, hint=hint)
 
+    exposed = list(without_failover(context))
+    if names := sorted(volume.name for volume, is_planned in exposed if not is_planned):
+        message = f"no usable standby head for {join_names(names)}"
+        yield problem("failover-missing", message, STANDBY_HINT)
+    if names := sorted(volume.name for volume, is_planned in exposed if is_planned):
+        message = f"no failover for {join_names(names)} while a standby head is in maintenance"
+        yield problem("failover-paused", message, "", Severity.INFO)
+    if names := sorted(context.records.volumes[each].name for each in in_too_few_racks(context)):
+        hint = "separate them: `vastskyctl cluster rebalance`"
+        yield problem("rack-shared", f"legs of {join_names(names)} share a rack", hint)
     if message := lack_of_space(context):
         hint = "enrol disks, delete volumes, or rebalance: snapshots and rebuilds need free space"
         yield problem("cluster-lacks-space", message, hint)

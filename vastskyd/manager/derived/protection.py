@@ -1,16 +1,38 @@
 """Finds what would make the next failure worse, although all volumes are healthy."""
 
+from collections.abc import Iterator
 from itertools import islice
 
+from vastskyd.manager.rules.attachment.attach import next_standby
 from vastskyd.manager.rules.hosts.switch_off import legs_of, needs_manager, unavailable_without
-from vastskyd.manager.state.absences import is_released
+from vastskyd.manager.state.absences import is_released, is_restarting
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.first_reports import awaited_hosts
+from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
+from vastskyd.manager.state.services import lists_own_head
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.model.cluster.records import Node
+from vastskyd.model.cluster.records import Node, Volume
 from vastskyd.model.times import format_duration
 
 _EXAMINED_MAX = 1000
+
+
+def without_failover(context: PlanningContext) -> Iterator[tuple[Volume, bool]]:
+    """Yields the attached volumes that should fail over but could not, and whether one of their
+    standby heads is only in maintenance. Of very many volumes, those with an online standby head
+    are not examined."""
+    nodes, indexes = context.records.nodes, context.records.indexes
+    wanted = set(indexes.lost_standby).union(*indexes.standby_for.values())
+    has_many = len(wanted) > _EXAMINED_MAX
+    for head in nodes.keys() & indexes.standby_for.keys():
+        is_expected = is_restarting(context, head) or first_report_left_s(context, head)
+        if is_expected or (has_many and context.takes_extents(head)):
+            wanted -= indexes.standby_for[head].difference(indexes.attached_on.get(head, ()))
+    for volume in map(context.records.volumes.__getitem__, wanted):
+        if (on := volume.user_attachment()) is None or next_standby(context, volume):
+            continue
+        others = [nodes.get(head) for head in volume.standby if head != on.head]
+        if others or volume.lost_standby or not lists_own_head(volume):
+            yield volume, any(each and each.maintenance for each in others)
 
 
 def indispensable_for(context: PlanningContext, node: Node) -> list[str]:

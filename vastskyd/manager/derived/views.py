@@ -134,6 +134,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         volume_healths=volumes,
         volume_bytes=state.indexes.volume_bytes,
         tolerated_failures=tolerated,
+        blocking_manager=blocking,
     )
 
 

@@ -102,7 +102,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     `answered` holds the time of each node's last ping reply, and `unanswered` the time of the first
     ping without a reply. Rules add to `to_ping` the nodes that must reply before they can decide.
     `networks_down` maps each unreachable (node, network index) to the time of its failure.
-    `duplicates` is that of `Peers`.
+    `duplicates` is that of `Peers`. A command adds to `warnings` what its user should know.
 
     `pending` selects the volumes to examine; by default, all. `started` holds the lost legs and
     volumes whose repair began in this pass. The remaining fields are caches.
@@ -128,6 +128,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     history: WorkHistory = msgspec.field(default_factory=WorkHistory)
     networks_down: Mapping[tuple[NodeId, int], float] = {}
     duplicates: Mapping[NodeId, tuple[str, str]] = {}
+    warnings: list[str] = []
     started: set[str] = set()
     usable_disks: dict[frozenset[DiskId], list[DiskId]] = {}
     most_free: dict[tuple[frozenset[DiskId], int], int] = {}

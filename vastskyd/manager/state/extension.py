@@ -54,6 +54,8 @@ class JobType(msgspec.Struct, Generic[C], frozen=True):
     its other work."""
     phase: Phase = Phase.JOBS
     """`follow` runs in this phase, between the block layer's rules and those of features."""
+    obstacle: Callable[[C, Job], str] | None = None
+    """Returns why the job could not finish, for a dry run. Unreachable hosts need no function."""
 
 
 class Evidence(msgspec.Struct, frozen=True):

@@ -45,10 +45,11 @@ _SETS: Final[dict[type, dict[str, Callable[[Any], object]]]] = {
         "scheduled": attrgetter("is_scheduled"),
         "auto_legs": attrgetter("auto_legs"),
         "outside_class": attrgetter("outside_class"),
+        "lost_standby": attrgetter("lost_standby"),
     },
 }
 """The sets of IDs, each with the condition for its members."""
-_GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[str]]]]] = {
+_GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[Any]]]]] = {
     Disk: {"disks_of": lambda disk: (disk.node,)},
     Volume: {
         "attached_on": lambda v: (v.attachment.head,) if v.attachment else (),
@@ -56,6 +57,7 @@ _GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[str]]]]] = {
         "used_on": lambda v: v.uses and [use.node for use in v.uses],
         "store_parts": lambda v: (v.serving.store.store,) if v.serving and v.serving.store else (),
         "tagged": _tags,
+        "crowded": lambda v: [(n, v.disk_class, v.sector_bytes)] if (n := v.crowded_racks) else (),
     },
 }
 """The sets of IDs by key, each with the keys of a record. Unused keys are removed."""
@@ -73,7 +75,8 @@ class Indexes:
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
     `used_on` holds the shared volumes that each host uses.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
-    `outside_class` holds the volumes with legs on disks of another class.
+    `outside_class` holds the volumes with legs on disks of another class, and `crowded` those with
+    `crowded_racks`, by that number, class and sector size. `lost_standby` is a flag of volumes.
     `tagged` holds the volumes by label, label key, identity, and `@NAME` of each manual snapshot.
     `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
@@ -84,6 +87,8 @@ class Indexes:
     scheduled: frozenset[VolumeId]
     auto_legs: frozenset[VolumeId]
     outside_class: frozenset[VolumeId]
+    lost_standby: frozenset[VolumeId]
+    crowded: dict[tuple[int, str, int], frozenset[VolumeId]]
     disks_of: dict[NodeId, frozenset[DiskId]]
     attached_on: dict[NodeId, frozenset[VolumeId]]
     standby_for: dict[NodeId, frozenset[VolumeId]]

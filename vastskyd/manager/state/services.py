@@ -62,3 +62,8 @@ def how_to_detach(volume: Volume) -> str:
     """Returns the beginning of a hint. A head unmounts a served volume itself."""
     is_ours = volume.serving is not None and volume.serving.mount is not None
     return "detach it" if is_ours else "unmount it there and detach it"
+
+
+def lists_own_head(volume: Volume) -> bool:
+    """Returns whether `standby` begins with the volume's head, even if no others were requested."""
+    return bool(volume.serving and (volume.serving.share or volume.serving.store))

@@ -403,6 +403,8 @@ VOLUME_FIELDS: Final = {
     "replaces": VolumeField(3, Kept.NEVER, stored=True),
     "deleting": VolumeField(3, Kept.NEVER, stored=True, shown=True),
     "identity": VolumeField(4, Kept.ALWAYS, stored=True),
+    "crowded_racks": VolumeField(4, Kept.NEVER),
+    "lost_standby": VolumeField(4, Kept.ALWAYS),
 }
 
 
@@ -503,6 +505,11 @@ class Volume(SparseRecord):
     """It was deleted, and remains only for its snapshots and clones."""
     identity: VolumeId = VolumeId("")
     """Set if it has taken another volume's place, or has been replaced."""
+    crowded_racks: int = 0
+    """The fewest racks of a segment that has several hosts in one rack, or 0. Recorded so that no
+    search for them is needed."""
+    lost_standby: bool = False
+    """Its last standby head was removed from the cluster, and no others were chosen since."""
 
     @property
     def repository(self) -> VolumeId:

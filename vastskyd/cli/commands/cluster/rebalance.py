@@ -14,9 +14,9 @@ from vastskyd.model.api import requests, views
 def rebalance(options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """Move data from full disks to empty ones.
 
-    Run this after adding disks. It also moves legs back into the class of their volume. Volumes
-    stay online and fully redundant, and the job can be cancelled at any time. With --dry-run, show
-    how much would move.
+    Run this after adding disks. It also moves legs back into the class of their volume, and into
+    separate racks. Volumes stay online and fully redundant, and the job can be cancelled at any
+    time. With --dry-run, show how much would move.
 
     \b
     Examples:

@@ -128,7 +128,7 @@ def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
     changed = msgspec.structs.replace(volume, serving=serving)
     if request.standby is not None:
         heads = with_head(context, volume, request.standby)
-        changed = msgspec.structs.replace(changed, standby=heads)
+        changed = msgspec.structs.replace(changed, standby=heads, lost_standby=False)
     if _needs_more(volume, changed):
         check_service_heads(context, changed)
     elif request.address:

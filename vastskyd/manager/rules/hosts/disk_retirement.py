@@ -11,6 +11,7 @@ from vastskyd.manager.rules.hosts.disk_discovery import remember_retired
 from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
+from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -186,6 +187,13 @@ def retirement_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
         return job.total_bytes, ""
     left_bytes = _bytes_on(context, disk)
     return max(0, job.total_bytes - left_bytes), _retirement_outlook(context, disk)
+
+
+def retirement_obstacle(context: PlanningContext, job: Job) -> str:
+    disk = context.records.disks[DiskId(job.subject)]
+    if volumes_without_space(context, disk):
+        return outlook(context, disk)
+    return evacuation_shortage(context, legs_on(context, disk))
 
 
 def _retirement_outlook(context: PlanningContext, disk: Disk) -> str:

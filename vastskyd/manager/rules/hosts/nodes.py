@@ -21,13 +21,17 @@ from vastskyd.manager.rules.hosts.disk_retirement import (
 from vastskyd.manager.rules.legs.migration import legs_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
+from vastskyd.manager.state.services import lists_own_head
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.uses import use_on
 from vastskyd.model.cluster.disks import Disk
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Severity, Volume
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.times import format_duration
+
+STANDBY_HINT = "name another: `vastskyctl volume set NAME --standby HEAD`, or use --no-standby"
 
 
 def clear_returned_nodes(context: PlanningContext) -> None:
@@ -40,6 +44,8 @@ def clear_returned_nodes(context: PlanningContext) -> None:
 def remove(context: PlanningContext, node: Node) -> None:
     """Removes the node, or raises ConflictError with the reason and the next step."""
     disks = [disk for disk in context.records.disks.values() if disk.node == node.id]
+    exposed = _only_standby_for(context, node.id)
+    names = join_names(sorted(exposed.values())) if exposed else ""
     if context.is_dead(node.id):
         _check_lost(context, node.id, disks)
         _fence_head(context, node.id)
@@ -48,10 +54,16 @@ def remove(context: PlanningContext, node: Node) -> None:
             remove_disk(context, disk, f"{disk_name(disk)} is removed together with node {node.id}")
     else:
         _check_empty(context, node.id, disks)
+        if exposed:
+            raise ConflictError(f"{node.id} is the only standby head of {names}", hint=STANDBY_HINT)
+    if exposed:
+        context.warnings.append(f"no standby head is left for {names}; {STANDBY_HINT}")
     for volume in list(context.records.volumes.values()):
         if node.id in volume.standby:
             standby = tuple(head for head in volume.standby if head != node.id)
-            context.records.put(msgspec.structs.replace(volume, standby=standby))
+            is_lost = volume.lost_standby or volume.id in exposed
+            after = msgspec.structs.replace(volume, standby=standby, lost_standby=is_lost)
+            context.records.put(after)
     for volume in list(context.records.volumes.values()):
         attachment = volume.attachment
         if attachment is not None and attachment.mending and attachment.head == node.id:
@@ -61,6 +73,18 @@ def remove(context: PlanningContext, node: Node) -> None:
             context.records.put(msgspec.structs.replace(target, head=NodeId("")))
     context.records.delete(node)
     context.event(Severity.INFO, "node-removed", node.id, f"node {node.id} is removed")
+
+
+def _only_standby_for(context: PlanningContext, node: NodeId) -> dict[VolumeId, str]:
+    """Returns the names of the volumes that have no other standby head but their own head."""
+    found = {}
+    for each in context.records.indexes.standby_for.get(node, ()):
+        volume = context.records.volumes[each]
+        on, is_listed = volume.user_attachment(), lists_own_head(volume)
+        own = on.head if on else is_listed and volume.standby[0]
+        if set(volume.standby) <= {node, own} and not (is_listed and own == node):
+            found[each] = volume.name
+    return found
 
 
 # --- reachable nodes ---------------------------------------------------------------------

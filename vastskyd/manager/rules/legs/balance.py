@@ -21,6 +21,7 @@ from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.space.balancing import Sweep
 from vastskyd.manager.state.space.disk_classes import is_outside_class
 from vastskyd.manager.state.space.marks import has_marks, moving_segments, targets_of
+from vastskyd.manager.state.space.racks import crowded_racks
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
@@ -41,10 +42,12 @@ _QUEUED = "waiting for the moves of other volumes"
 
 
 def follow_classes(context: PlanningContext) -> None:
-    """Records which volumes have legs outside their class."""
+    """Records which volumes have legs outside their class, or several in one rack."""
     for volume in context.volumes():
-        if volume.outside_class != (is_outside := is_outside_class(context, volume)):
-            context.records.put(msgspec.structs.replace(volume, outside_class=is_outside))
+        is_outside, racks = is_outside_class(context, volume), crowded_racks(context, volume)
+        if (volume.outside_class, volume.crowded_racks) != (is_outside, racks):
+            after = msgspec.structs.replace(volume, outside_class=is_outside, crowded_racks=racks)
+            context.records.put(after)
 
 
 def balance(context: PlanningContext) -> None:

@@ -101,6 +101,14 @@ class FillLevels:
         found = (self._records.disks[each] for _, each in heapq.merge(*racks))
         return (each for each in found if each.node not in hosts)
 
+    def in_other_racks(self, disk: Disk, disk_class: str, used: list[Location]) -> Iterator[Disk]:
+        """Yields the disks with the sector size of `disk` in racks that are not `used`: those of
+        the class first, and of each class the emptiest first."""
+        taken = {each.rack for each in used} - {""}
+        for each in dict.fromkeys((disk_class, *(name for name, _ in self._kinds()))):
+            racks = (some for rack, some in self._like(disk, each).items() if rack not in taken)
+            yield from (self._records.disks[found] for _, found in heapq.merge(*racks))
+
     def lowest_like(self, disk: Disk) -> float:
         """Returns the lowest level of the disks with the same class and sector size."""
         return min(rack[0][0] for rack in self._like(disk, disk.disk_class).values())

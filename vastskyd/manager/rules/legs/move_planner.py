@@ -20,6 +20,7 @@ from vastskyd.manager.state.space.disk_classes import legs_outside_class
 from vastskyd.manager.state.space.leg_placement import can_hold
 from vastskyd.manager.state.space.marks import Targets, copied_legs, keeps_spread, take_each
 from vastskyd.manager.state.space.placement import Location
+from vastskyd.manager.state.space.racks import in_too_few_racks
 from vastskyd.model.cluster.disks import Disk, Extent
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Leg, Segment, Volume
@@ -70,16 +71,35 @@ class MovePlanner:
     # --- rebalancing ----------------------------------------------------------------------
 
     def all_moves(self, skipped: Collection[str] = ()) -> Iterator[Move]:
-        """Yields the moves into the volumes' classes, except for the `skipped` volumes, and then
-        those that balance the disks."""
+        """Yields the moves into the volumes' classes and into more racks, except for the `skipped`
+        volumes, and then those that balance the disks."""
         records = self._context.records
-        for volume in sorted(records.indexes.outside_class.difference(self.sweep.examined)):
+        misplaced = records.indexes.outside_class | in_too_few_racks(self._context)
+        for volume in sorted(misplaced.difference(self.sweep.examined)):
             if not self.has_steps_left():
                 return
             if volume not in skipped:
                 yield from self.class_moves(records.volumes[volume])
+                yield from self._rack_moves(records.volumes[volume])
                 self.exhausted.add(volume)
         yield from self.balancing_moves()
+
+    def _rack_moves(self, volume: Volume) -> Iterator[Move]:
+        for segment in volume.active_segments() if volume.crowded_racks else ():
+            for leg in segment.legs:
+                source, there = self.levels.disk_of(leg), self._locations(segment, {})
+                if not source or self.levels.is_leaving(leg.extent):
+                    continue
+                rack = self._context.location(source).rack
+                is_shared = rack and any(e.rack == rack and e.node != source.node for e in there)
+                if not is_shared or _is_local_copy(volume, source):
+                    continue
+                wanted = volume.disk_class or source.disk_class
+                disks = [*islice(self.levels.in_other_racks(source, wanted, there), _TARGETS_TRIED)]
+                if target := self._first_fitting(volume, segment, leg, disks, {}):
+                    yield from self._planned(volume, segment, {leg.extent: target})
+                elif disks and not self._is_put_off(volume, segment):
+                    self._leave_out(volume, "no other rack has a suitable disk with enough space")
 
     def balancing_moves(self) -> Iterator[Move]:
         """Yields moves from the fullest disks to the emptiest of the same class and sector size."""

@@ -5,13 +5,17 @@ from collections.abc import Iterable
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.model.cluster.records import Leg, Segment, Volume
+from vastskyd.model.units import format_size
+
+_Legs = Iterable[tuple[Volume, Segment, Leg]]
 
 
-def unplaced_bytes(
-    context: PlanningContext,
-    legs: Iterable[tuple[Volume, Segment, Leg]],
-    spaces: Iterable[FreeSpace],
-) -> int:
+def evacuation_shortage(context: PlanningContext, legs: _Legs) -> str:
+    size_bytes = unplaced_bytes(context, legs, context.free_spaces())
+    return f"the other disks lack space for {format_size(size_bytes)} of legs" if size_bytes else ""
+
+
+def unplaced_bytes(context: PlanningContext, legs: _Legs, spaces: Iterable[FreeSpace]) -> int:
     """Returns how much of the legs lacks space. A leg is not counted if it is being moved, or if
     no disk could take it even when empty."""
     left, domain, missing_bytes = [each.copy() for each in spaces], context.failure_domain, 0

@@ -10,10 +10,12 @@ from vastskyd.model.record import Record, SparseRecord
 class Done(SparseRecord):
     """The command succeeded."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "warnings": 4}
 
     changed: bool = True
     """Whether anything was changed, or would be without `--dry-run`."""
+    warnings: tuple[str, ...] = ()
+    """Consequences of the request, and in a dry run what its job would wait for."""
 
 
 PAGE_MAX = 500
@@ -59,10 +61,11 @@ class Paged(UserRequest, kw_only=True):
 class JobStarted(Record):
     """The started job. It has no id for a dry run."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "warnings": 4}
 
     job: Job
     changed: bool = True
+    warnings: tuple[str, ...] = ()
 
 
 class JobRequest(ChangeRequest):

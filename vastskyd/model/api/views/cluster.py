@@ -126,6 +126,7 @@ class ClusterStatus(Record):
         "default_cache": 2,
         "trust_storage_hosts": 3,
         "default_copies": 3,
+        "blocking_manager": 4,
     }
 
     cluster: ClusterId
@@ -200,6 +201,8 @@ class ClusterStatus(Record):
     """Whether hosts with only the storage role may change the cluster."""
     default_copies: int = 2
     """The number of copies of new volumes."""
+    blocking_manager: str = ""
+    """The only manager, if the failure of its host would lose no data but block writes."""
 
 
 class JobList(Record):

@@ -1,0 +1,38 @@
+"""vastskyctl prints the manager's warnings, and without a terminal why a job waits."""
+
+import json
+
+import msgspec
+import pytest
+
+from tests.cli.conftest import Run
+from tests.dbus.fake_cluster import STATUS, FakeCluster, job
+from vastskyd.cli import job_wait
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobState
+
+
+def test_warnings_of_a_dry_run(run: Run, cluster: FakeCluster) -> None:
+    cluster.wrong_answer = requests.JobStarted(job=job(name=""), warnings=("no space",))
+    done = run("node", "maintain", "store1", "--evacuate", "--dry-run", "--json")
+    assert (done.exit_code, done.stderr) == (0, "warning: no space\n")
+    assert json.loads(done.stdout) == {"changed": True, "warnings": ["no space"]}
+
+
+@pytest.mark.parametrize("stalled_s", [0, 1000])
+def test_a_waiting_job_prints_its_reason_once(
+    run: Run, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, stalled_s: int
+) -> None:
+    monkeypatch.setattr(job_wait, "STALLED_S", stalled_s)
+    monkeypatch.setattr(job_wait, "PAUSE_S", 0)
+    cluster.steps = [job(message=f"waiting for {second} s") for second in range(6)]
+    cluster.steps.append(job(state=JobState.DONE))
+    done = run("node", "maintain", "store1")
+    assert (done.exit_code, done.stderr.count("waiting for")) == (0, int(not stalled_s))
+
+
+def test_status_names_the_only_manager(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    status = msgspec.structs.replace(STATUS, tolerated_failures=1, blocking_manager="host1")
+    monkeypatch.setattr("tests.dbus.fake_cluster.STATUS", status)
+    shown = run("status").stdout
+    assert ("writes block if host1 fails" in shown, "may fail" in shown) == (True, False)

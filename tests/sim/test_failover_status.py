@@ -1,0 +1,86 @@
+"""A volume that has lost its standby heads is reported, and no command causes that silently."""
+
+import asyncio
+
+import pytest
+
+from tests.sim import shares
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.hosts import maintain
+from tests.sim.fixtures.protection import has_problems, hosts
+from tests.sim.fixtures.volumes import simulate
+from tests.sim.served import problem_kinds
+from tests.tiers import long_except
+from vastskyd.manager.derived import protection
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Role
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.units import MIB
+
+REMOVE = requests.RemoveNode(node="spare")
+
+
+async def with_standby(cluster: SimCluster, *heads: str) -> None:
+    await cluster.join("spare", Role.HEAD, disk_bytes=0)
+    await cluster.create("v", 16 * MIB)
+    await cluster.ask(requests.SetStandby(volume="v", heads=heads))
+    await cluster.attach(head="n2")
+    assert not await problem_kinds(cluster)
+
+
+@pytest.mark.parametrize("examined_max", long_except([1000, 0], 1000))
+def test_standby_head_is_away(examined_max: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await with_standby(cluster, "n2", "spare")
+        for restarted in ("n1", "spare"):
+            cluster.world.kill_daemon(restarted)
+            for _ in range(15):
+                assert "failover-missing" not in await problem_kinds(cluster)
+                await asyncio.sleep(0.2)
+        cluster.world.power_cut("spare")
+        found = await has_problems(cluster, "node-unreachable", "failover-missing")
+        assert found["failover-missing"] == "no usable standby head for v"
+        cluster.power_on("spare")
+        await has_problems(cluster)
+        await cluster.do(maintain("spare"))
+        await has_problems(cluster, "failover-paused")
+        await cluster.detach()
+        await has_problems(cluster)
+
+    monkeypatch.setattr(protection, "_EXAMINED_MAX", examined_max)
+    simulate(body, lambda: hosts(2))
+
+
+def test_the_only_standby_head_has_taken_over() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await with_standby(cluster, "spare")
+        await cluster.do(requests.FailoverVolume(volume="v"))
+        await has_problems(cluster, "failover-missing")
+
+    simulate(body, lambda: hosts(2))
+
+
+def test_removing_the_only_standby_head() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await with_standby(cluster, "spare")
+        await cluster.do(shares.new_share(head="n2", standby=("spare",)))
+        with pytest.raises(ConflictError, match="spare is the only standby head of docs and v"):
+            await cluster.ask(REMOVE)
+        cluster.world.power_cut("spare")
+        await asyncio.sleep(45)
+        (warning,) = (await cluster.ask(REMOVE)).warnings
+        assert warning.startswith("no standby head is left for docs and v;")
+        assert "docs and v" in (await has_problems(cluster, "failover-missing"))["failover-missing"]
+        await cluster.ask(requests.SetStandby(volume="v", heads=()))
+        await cluster.do(requests.SetShare(volume="docs", standby=()))
+        await has_problems(cluster)
+
+    simulate(body, lambda: hosts(2))
+
+
+def test_one_of_two_standby_heads_can_be_removed() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await with_standby(cluster, "spare", "n1")
+        assert not (await cluster.ask(requests.RemoveNode(node="spare", dry_run=True))).warnings
+
+    simulate(body, lambda: hosts(2))
