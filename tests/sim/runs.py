@@ -3,7 +3,7 @@
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from tests.sim import full_pass
+from tests.sim import full_pass, liveness
 from vastskyd.simulator import loop
 
 T = TypeVar("T")
@@ -11,4 +11,4 @@ T = TypeVar("T")
 
 def run(main: Coroutine[Any, Any, T], limit_s: float = loop.VIRTUAL_TIME_MAX_S) -> T:
     with full_pass.compared():
-        return loop.run(main, limit_s)
+        return loop.run(liveness.watched(main), limit_s)

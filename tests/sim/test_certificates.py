@@ -7,6 +7,7 @@ from contextlib import suppress
 import msgspec
 import pytest
 
+from tests.sim import runs
 from tests.sim.certified import FIRST_CA, CertifiedCluster, FakeCa
 from tests.sim.cluster import THREE_MANAGERS, TOGETHER
 from tests.sim.fixtures.fault_plans import RandomFaults
@@ -67,7 +68,7 @@ def test_the_ca_is_replaced_though_daemons_die_at_any_moment(seed: int) -> None:
         assert not watching.done()
         watching.cancel()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def renewal_has_ended(cluster: CertifiedCluster) -> bool:
@@ -100,7 +101,7 @@ def test_ca_renewal_survives_changes_of_the_leader(faults, seed: int) -> None:
         assert not watching.done()
         watching.cancel()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_step_of_an_earlier_term_does_not_replace_the_shared_ca(monkeypatch) -> None:
@@ -136,7 +137,7 @@ def test_step_of_an_earlier_term_does_not_replace_the_shared_ca(monkeypatch) -> 
         await asyncio.sleep(60)
         assert shared_ca(cluster) == cluster.cas == renewed
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 @pytest.mark.parametrize("seed", long_except(range(3), 0))
@@ -169,4 +170,4 @@ def test_thirty_years_pass_and_all_hosts_still_know_each_other(seed: int) -> Non
         assert not watching.done()
         watching.cancel()
 
-    loop.run(main(), 400_000.0)
+    runs.run(main(), 400_000.0)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.sim import runs
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.volumes import attached, simulate
 from vastskyd.manager.commands import dispatch
@@ -10,7 +11,6 @@ from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.errors import ConflictError, ExistsError, InvalidError, NoSpaceError
 from vastskyd.model.ids import JobId, NodeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator import loop
 
 CREATE = requests.CreateVolume(name="v", size_bytes=24 * MIB, asked_by="root on h1")
 
@@ -196,7 +196,7 @@ def test_lists_come_in_pages() -> None:
         later = await cluster.ask(requests.ListJobs(after=jobs.next))
         assert len({job.id for job in (*jobs.jobs, *later.jobs)}) == 3
 
-    loop.run(main(), 600)
+    runs.run(main(), 600)
 
 
 async def _cancel(cluster: SimCluster, job: Job) -> None:

@@ -7,12 +7,12 @@ import random
 
 import pytest
 
+from tests.sim import runs
 from tests.sim.cluster import THREE_MANAGERS, SimCluster
 from tests.sim.storm import GRAINS, carry_out, next_request
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.units import MIB
-from vastskyd.simulator import loop
 
 HOUR_S = 3600.0
 UNDECIDED_MOST_S = 10.0
@@ -115,4 +115,4 @@ def test_an_hour_with_managers_that_come_and_go(seed: int) -> None:
         await cluster.enrol_all()
         await body(cluster)
 
-    loop.run(main(), 2 * HOUR_S)
+    runs.run(main(), 2 * HOUR_S)

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from tests.sim import runs
 from tests.sim.cluster import POLICY, TUNING, SimCluster
 from tests.sim.fixtures.legs import all_equal, data, flip, leg_of, scrub
 from tests.sim.fixtures.releases import run_older
@@ -15,7 +16,6 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
 from vastskyd.model.units import MIB
-from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.array import FakeArray
 
 LIMIT_S = 4000.0
@@ -59,7 +59,7 @@ def test_equal_copies_are_left_unchanged() -> None:
         await cluster.nothing_left()
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 @pytest.mark.parametrize("leg", long_except([0, 1, 2], 0))
@@ -83,7 +83,7 @@ def test_three_copies_are_repaired_from_the_majority(leg: int) -> None:
         assert not any(array.held != (0, 0) for array in arrays(cluster))
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_two_different_copies_have_no_majority() -> None:
@@ -114,7 +114,7 @@ def test_two_different_copies_have_no_majority() -> None:
         assert (await cluster.status()).health == "ok"
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 @pytest.mark.parametrize(("copies", "damaged", "kept"), [(2, 0, 1), (2, 1, 0), (3, 0, 0)])
@@ -128,7 +128,7 @@ def test_kept_copy_decides_only_without_a_majority(copies: int, damaged: int, ke
         assert job.message.endswith(f"the copy on {node}")
         assert data(cluster) == before
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_kept_copy_must_be_unambiguous(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -163,7 +163,7 @@ def test_three_different_copies_have_no_majority() -> None:
         assert "4.0 KiB differ with no majority to repair from" in job.message
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_concurrent_writes_are_not_differences() -> None:
@@ -181,7 +181,7 @@ def test_concurrent_writes_are_not_differences() -> None:
         assert all_equal(cluster)
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_writes_to_the_searched_range_are_not_differences() -> None:
@@ -203,7 +203,7 @@ def test_writes_to_the_searched_range_are_not_differences() -> None:
         assert all_equal(cluster)
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 async def _rewrite(cluster: SimCluster, grain: int) -> None:
@@ -226,7 +226,7 @@ def test_refusals() -> None:
         with pytest.raises(ConflictError, match="not attached"):
             await cluster.ask(requests.ScrubVolume(volume="idle"))
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 async def begun(cluster: SimCluster, what: str) -> Job:
@@ -253,7 +253,7 @@ def test_detached_meanwhile() -> None:
         await cluster.nothing_left()
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_moved_meanwhile() -> None:
@@ -269,7 +269,7 @@ def test_moved_meanwhile() -> None:
         assert "repaired" in (await scrub(cluster)).message
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 @pytest.mark.parametrize(
@@ -309,7 +309,7 @@ def test_the_head_daemon_dies_in_the_middle(point: str) -> None:
                 assert await cluster.checker.write("h1", "v", grain)
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_the_manager_is_restarted_in_the_middle() -> None:
@@ -329,7 +329,7 @@ def test_the_manager_is_restarted_in_the_middle() -> None:
         assert len(starts) == 3, "each segment is checked once"
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_a_rebuild_goes_first() -> None:
@@ -354,7 +354,7 @@ def test_a_rebuild_goes_first() -> None:
         assert (await cluster.job(job)).message == "no difference in 40.0 MiB"
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_a_lost_leg_is_waited_for() -> None:
@@ -372,7 +372,7 @@ def test_a_lost_leg_is_waited_for() -> None:
         assert ended.message == "no difference in 40.0 MiB"
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 async def _says(cluster: SimCluster, job: Job, text: str) -> bool:
@@ -393,7 +393,7 @@ def test_segment_that_stays_degraded_is_skipped() -> None:
         )
         cluster.world.check()
 
-    loop.run(main(), 3 * LIMIT_S)
+    runs.run(main(), 3 * LIMIT_S)
 
 
 async def _is(cluster: SimCluster, health: str, name: str = "v") -> bool:
@@ -416,7 +416,7 @@ def test_scheduled() -> None:
         ]
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 def test_disabled_schedule_runs_no_scrub_until_it_is_changed() -> None:
@@ -428,7 +428,7 @@ def test_disabled_schedule_runs_no_scrub_until_it_is_changed() -> None:
         await cluster.until("it is scrubbed", 30, lambda: _is_scrubbed(cluster, "no difference"))
         cluster.world.check()
 
-    loop.run(main(), LIMIT_S)
+    runs.run(main(), LIMIT_S)
 
 
 async def _is_scrubbed(cluster: SimCluster, text: str) -> bool:

@@ -7,6 +7,23 @@ _LEAVING = "tests/sim/test_leaving_legs.py"
 
 MUTANTS = (
     mutant(
+        "progress-dropped-leg-is-resynced",
+        "with two legs on retired disks, the first is dropped and resynced without end",
+        _MIGRATION,
+        (
+            "if len(in_sync) < volume.copies_of(segment):",
+            "if sum(not needs_migration(context, e.extent) for e in in_sync) < volume.copies:",
+        ),
+        f"{_LEAVING}::test_two_reasons_to_leave[raid1x2-retirement-retirement-attached]",
+    ),
+    mutant(
+        "progress-queued-job-is-stalled",
+        "a job is reported as stalled while a slow copy advances for it",
+        "vastskyd/manager/rules/stalls.py",
+        ("max(last.advanced_s, context.history.moved_s)", "last.advanced_s"),
+        "tests/sim/test_liveness.py::test_slow_copy_and_the_job_behind_it_are_no_problem",
+    ),
+    mutant(
         "progress-first-leg-holds-up-others",
         "a leg stays on its retired disk because another leg of the segment cannot move",
         _MIGRATION,
