@@ -4,6 +4,7 @@ import random
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 from threading import Event
 
@@ -12,7 +13,7 @@ import pytest
 
 from tests.backups.target_fixtures import extract
 from tests.backups.volume import VOLUME_ID, Volume
-from vastskyd.backups import job
+from vastskyd.backups import job, target
 from vastskyd.backups.restic import Repository
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, Work
@@ -245,3 +246,34 @@ def test_backup_names_its_key(volume: Volume, key_id: str, error_code: str) -> N
     back_up(volume, 1, b"ciphertext", volume=encrypted)
     found = run(volume, Operation.FIND, selector="data")
     assert (found.error_code, found.volume) == (error_code, None if error_code else encrypted)
+
+
+@pytest.mark.parametrize("is_older", [False, True])
+def test_update_finds_the_volume_that_has_taken_its_originals_name(
+    volume: Volume, empty_repository: Path, monkeypatch: pytest.MonkeyPatch, is_older: bool
+) -> None:
+    def successors() -> tuple[str, ...]:
+        return run(volume, Operation.FIND, selector=volume.id, update=True).rivals
+
+    if is_older:  # as release 0.5.0 writes the catalog
+        tags = target.catalog_tags
+        monkeypatch.setattr(target, "catalog_tags", lambda *given: tags(*given)[:-1])
+    other = Volume(volume.directory, volume_id=24 * "0").with_repositories(empty_repository)
+    back_up(volume, 1, b"x")
+    back_up(other, 2, b"y")
+    assert successors() == (other.id,)
+    back_up(volume, 3, b"x", made_s=time.time())
+    assert successors() == ()
+
+
+def test_successor_continues_the_backups_of_its_identity(volume: Volume) -> None:
+    heir = Volume(volume.directory, volume_id=24 * "b")
+    back_up(volume, 1, b"old", keep=Keep(last=1))
+    back_up(heir, 1, b"new", label="t2", made_s=2, keep=Keep(last=1), identity=volume.id)
+    assert pages(volume, limit=9) == [["data@t2"]]
+    status = run(
+        volume, Operation.VERIFY, selector="data", volume=described(heir), identity=volume.id,
+        compare=True, device=1, suspect_s=3,
+    )  # fmt: skip
+    assert (status.error_code, status.compared) == ("", "data@t2")
+    assert [each.name for each in status.backups] == ["data@t2"]

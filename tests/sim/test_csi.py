@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.drivers.csi_client import BLOCK, MOUNT, SHARED, new_volume
+from tests.sim import backups
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import Driver, restoring, run_drivers, staging
 from tests.sim.fixtures.snapshots import fail_steps
@@ -221,5 +222,19 @@ def test_200_concurrent_claims_complete(run: Run) -> None:
 
         async with asyncio.timeout(120):
             assert all(await asyncio.gather(*map(claim, range(200))))
+
+    run(body)
+
+
+def test_claim_follows_its_replacement_by_a_restore(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        await driver.create("v")
+        await backups.add_target(cluster)
+        await cluster.do(backups.BACK_UP)
+        await cluster.do(requests.RestoreBackup(backup="v", name="restored"))
+        restored = cluster.state_of("restored").id
+        await cluster.ask(requests.ReplaceVolume(volume="v", replacement="restored"))
+        await driver.stage()
+        assert cluster.state().volumes[restored].user_attachment().head == "h1"
 
     run(body)
