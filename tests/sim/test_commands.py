@@ -87,6 +87,23 @@ def test_the_only_manager_can_be_removed_as_its_hint_says() -> None:
     simulate(body, lambda: SimCluster(3))
 
 
+def test_latest_job_and_key_remain_after_the_clock_was_set_back(monkeypatch) -> None:
+    monkeypatch.setattr(dispatch, "REMEMBERED_MAX", 2)
+    monkeypatch.setattr("vastskyd.manager.state.context.JOBS_MAX", 2)
+
+    async def body(cluster: SimCluster) -> None:
+        for name in "abcd":
+            if name == "c":
+                cluster.world.hosts[cluster.manager].skew_s -= 3600
+            await cluster.do(
+                requests.CreateVolume(name=name, size_bytes=MIB * 16, idempotency_key=name)
+            )
+        assert {"c", "d"} <= {job.about for job in cluster.state().jobs.values()}
+        assert sorted(cluster.state().remembered) == ["c", "d"]
+
+    simulate(body, lambda: SimCluster(4))
+
+
 def test_remembered_keys_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dispatch, "REMEMBERED_MAX", 3)
 

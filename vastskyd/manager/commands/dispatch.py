@@ -161,7 +161,8 @@ def _remember(context: PlanningContext, request: ChangeRequest, answer: Record) 
             at_s=context.wall_s,
         )
     )
-    oldest_first = sorted(context.records.remembered.values(), key=lambda each: each.at_s)
+    remembered = context.records.remembered.values()
+    oldest_first = sorted(remembered, key=lambda each: -abs(context.wall_s - each.at_s))
     excess = len(oldest_first) - REMEMBERED_MAX
     for number, old in enumerate(oldest_first):
         if number < excess or context.wall_s - old.at_s >= REMEMBERED_S:

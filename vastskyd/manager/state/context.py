@@ -235,7 +235,8 @@ class PlanningContext(msgspec.Struct, frozen=True):
         )
         self.records.put(job)
         ended = [j for j in self.records.jobs.values() if j.state is not JobState.RUNNING]
-        for old in sorted(ended, key=lambda j: j.ended_s)[: -JOBS_MAX or None]:
+        # By distance, so that the latest jobs also remain after the clock was set back.
+        for old in sorted(ended, key=lambda j: -abs(self.wall_s - j.ended_s))[: -JOBS_MAX or None]:
             self.records.delete(old)
         return job
 
