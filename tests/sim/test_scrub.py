@@ -6,14 +6,16 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim import runs
-from tests.sim.cluster import POLICY, TUNING, SimCluster
+from tests.sim.cluster import ALONE, POLICY, TUNING, SimCluster
+from tests.sim.fixtures.hosts import still_running
 from tests.sim.fixtures.legs import all_equal, data, flip, leg_of, scrub
 from tests.sim.fixtures.releases import run_older
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.fixtures.volumes import legs_on, simulate
 from tests.sim.parity import parity_cluster
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.records import FailureDomain, Layout, Role
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.array import FakeArray
@@ -117,18 +119,62 @@ def test_two_different_copies_have_no_majority() -> None:
     runs.run(main(), LIMIT_S)
 
 
-@pytest.mark.parametrize(("copies", "damaged", "kept"), [(2, 0, 1), (2, 1, 0), (3, 0, 0)])
-def test_kept_copy_decides_only_without_a_majority(copies: int, damaged: int, kept: int) -> None:
+@pytest.mark.parametrize(("copies", "damaged", "kept"), [(2, [0], 1), (2, [1], 0), (3, [1, 2], 0)])
+def test_kept_copy_overwrites_all_others(copies: int, damaged: list[int], kept: int) -> None:
     async def main() -> None:
         cluster = await attached(copies=copies)
         before = data(cluster)
-        flip(cluster, 1, damaged, 9000)
+        for leg in damaged:
+            flip(cluster, 1, leg, 9000)
         node = (await cluster.volume("v")).segments[1].legs[kept].node
         job = await cluster.do(requests.ScrubVolume(volume="v", keep=node), 600)
-        assert job.message.endswith(f"the copy on {node}")
+        assert job.message.endswith(f"repaired from the copy on {node}")
         assert data(cluster) == before
 
     runs.run(main(), LIMIT_S)
+
+
+async def undecided(cluster: SimCluster) -> None:
+    await cluster.create(size_bytes=8 * MIB)
+    await cluster.attach()
+    flip(cluster, 0, 0, 9000)
+    assert "no majority" in (await scrub(cluster)).message
+
+
+def test_older_head_gets_no_scrub_that_it_would_decide_by_vote(monkeypatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await undecided(cluster)
+        await cluster.do(requests.SetCopies(volume="v", copies=3))
+        before = data(cluster)
+        with pytest.raises(ConflictError, match="not supported on h1"):
+            await cluster.ask(requests.ScrubVolume(volume="v", keep="s1"))
+        job = await cluster.start_job(requests.ScrubVolume(volume="v"))
+        assert "needs an upgrade" in await still_running(cluster, job)
+        assert data(cluster) == before
+
+    run_older(monkeypatch, {"h1"}, "0.5.0")
+    simulate(body, lambda: SimCluster(1))
+
+
+def test_no_change_drops_one_of_two_undecided_copies() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await undecided(cluster)
+        for request in (
+            requests.SetCopies(volume="v", copies=1),
+            requests.SetLayout(volume="v", layout=Layout.MIRROR),
+        ):
+            with pytest.raises(ConflictError, match="the right one could be dropped"):
+                await cluster.ask(request)
+        legs = cluster.state_of("v").segments[0].legs
+        await cluster.join("n2", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
+        await asyncio.sleep(60)
+        assert cluster.state_of("v").segments[0].legs == legs
+        await cluster.do(
+            requests.ScrubVolume(volume="v", keep=cluster.state().extents[legs[1].extent].disk)
+        )
+        await cluster.until("the copies are separated", 60, lambda: legs_on(cluster, "n2"))
+
+    simulate(body, lambda: SimCluster(1, ALONE, copies_apart=FailureDomain.DISK))
 
 
 def test_kept_copy_must_be_unambiguous(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -23,9 +23,11 @@ class Patch(msgspec.Struct, frozen=True):
     content: bytes
 
 
-def differences(copies: Sequence[bytes], keep: int | None = None) -> tuple[Difference, ...]:
+def differences(
+    copies: Sequence[bytes], keep: int | None = None, *, vote: bool = True
+) -> tuple[Difference, ...]:
     """Returns the blocks that differ, in order. The copies have equal lengths, in whole blocks.
-    The majority is right, or else the copy with the index `keep`.
+    The copy with the index `keep` is right, or else the majority if the copies may `vote`.
 
     >>> a, b = bytes(4096), b"b" * 4096
     >>> differences([a, a]), differences([a + a, a + b, a + a])[0].wrong
@@ -35,19 +37,19 @@ def differences(copies: Sequence[bytes], keep: int | None = None) -> tuple[Diffe
     """
     if all(copy == copies[0] for copy in copies[1:]):
         return ()
-    return tuple(_differences(copies, keep))
+    return tuple(_differences(copies, keep, vote))
 
 
-def _differences(copies: Sequence[bytes], keep: int | None) -> Iterator[Difference]:
+def _differences(copies: Sequence[bytes], keep: int | None, vote: bool) -> Iterator[Difference]:
     for at in range(0, len(copies[0]), BLOCK_BYTES):
         blocks = [copy[at : at + BLOCK_BYTES] for copy in copies]
         ((most, count),) = Counter(blocks).most_common(1)
         if count == len(copies):
             continue
-        if len(copies) >= 3 and 2 * count > len(copies):
-            right = most
-        elif keep is not None:
+        if keep is not None:
             right = blocks[keep]
+        elif vote and 2 * count > len(copies):
+            right = most
         else:
             yield Difference(at, None, ())
             continue

@@ -13,6 +13,7 @@ from vastskyd.manager.rules.legs.copy_changes import (
 )
 from vastskyd.manager.rules.legs.layout_changes import begin_change, new_legs_fit
 from vastskyd.manager.rules.legs.migration import in_maintenance, worst_leg
+from vastskyd.manager.rules.legs.scrub import check_decided
 from vastskyd.manager.rules.legs.widening import widest
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.alignment import copy_obstacle
@@ -180,6 +181,8 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
         )
     check_created(volume)
     check_copied(context, volume, "change its legs")
+    if copies < volume.copies or layout is not volume.layout:
+        check_decided(volume)
     if copies > 1 and not LAYOUTS[layout].redundant:
         raise ConflictError(
             f"layout {layout} keeps a single copy, and volume {volume.name} has "

@@ -244,6 +244,7 @@ class Capability(Enum):
         jobs=(JobKind.PROMOTE,),
     )
     SCRUB_CHOICE = Row("choosing the copy that a scrub keeps", "0.5.0", roles=(Role.HEAD,))
+    SCRUB_WITHOUT_VOTE = Row("a scrub that ignores the majority", "0.6.0", roles=(Role.HEAD,))
     STORE_OPTIONS = Row("an append-only key, or reclaiming a store's space", "0.5.0", Scope.ALL)
     BUCKET_HOST_NAMES = Row("a certificate for virtual-hosted buckets", "0.5.0", Scope.ALL)
     DEFERRED_DELETION = Row(

@@ -278,6 +278,8 @@ def _can_start_move(context: PlanningContext, volume_id: VolumeId, index: int) -
         return False
     if segment.change is not None or (segment.layout and not is_journal(segment.index)):
         return False  # the layout change moves all legs
+    if segment.undecided_bytes:  # the move could drop the only correct copy
+        return False
     return shares_hardware(context, volume, segment) and all_legs_active(context, volume, segment)
 
 

@@ -36,6 +36,7 @@ TRIES_MAX = 3
 # The shortest time between a scrub that failed or skipped a segment, and the next.
 AGAIN_S = 86_400.0
 
+_WITHOUT_VOTE = Capability.SCRUB_WITHOUT_VOTE
 _DISKS_BUSY = "its disks are busy with rebuilds or other scrubs"
 _ADVICE = (
     "verify the data there with a file system check or application checksums, rewrite what is "
@@ -82,7 +83,8 @@ def _kept_legs(
             f"volume {volume.name} has several copies on {name}",
             hint=f"name a disk with --keep {name}:PATH; {show}",
         )
-    check_hosts(context, Capability.SCRUB_CHOICE, [attachment.head])
+    needed = _WITHOUT_VOTE if volume.copies > 2 else Capability.SCRUB_CHOICE
+    check_hosts(context, needed, [attachment.head])
     return tuple(extent for legs in found for extent in legs)
 
 
@@ -176,6 +178,10 @@ def _obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
         return f"a leg of segment {segment.index} is being moved"
     if segment.change is not None:
         return f"the layout of segment {segment.index} is being changed"
+    may_outvote = len(segment.legs) > 2 and not segment.parity
+    head = context.node_status[attachment.head]
+    if may_outvote and (segment.undecided_bytes or scrub.keep) and not head.has(_WITHOUT_VOTE):
+        return f"its head {attachment.head} would trust a doubtful majority, and needs an upgrade"
     reported = _segment_status(context, volume, scrub)
     good = set(segment.in_sync())
     if reported is not None:  # without a report yet, a running scrub continues
@@ -390,7 +396,8 @@ def _conclusion(volume: Volume, scrub: Scrub) -> str:
 def _repaired(volume: Volume, size_bytes: int) -> str:
     source = "the majority"
     if volume.scrub is not None and volume.scrub.keep:
-        source = f"{source} or " * (volume.copies > 2) + f"the copy on {volume.scrub.keep_name}"
+        votes = volume.copies > 2 and len(volume.scrub.keep) < len(volume.segments)
+        source = f"{source} or " * votes + f"the copy on {volume.scrub.keep_name}"
     return f"{format_size(size_bytes)} differed and were repaired from {source}"
 
 
@@ -416,6 +423,13 @@ def undecided(volume: Volume) -> str:
     if any(segment.parity and segment.undecided_bytes for segment in volume.segments):
         return _mismatched(volume, size_bytes)
     return f"of its copies, {_undecided(size_bytes)}: {_ADVICE}" if size_bytes else ""
+
+
+def check_decided(volume: Volume) -> None:
+    """Refuses a change that would keep an arbitrary one of copies that differ."""
+    if any(s.undecided_bytes and not s.parity and len(s.in_sync()) > 1 for s in volume.segments):
+        message = f"the copies of volume {volume.name} differ, and the right one could be dropped"
+        raise ConflictError(message, hint=_ADVICE)
 
 
 def scrub_progress(context: PlanningContext, job: Job) -> tuple[int, str]:

@@ -504,8 +504,8 @@ class ScrubVolume(JobRequest):
     rewrite_parity: bool = False
     """Recompute parity that does not match the data. The data stays as it is."""
     keep: str = ""
-    """Where copies differ without a majority, overwrite the others with the copy on this node, or
-    on this disk (NODE:PATH or id). This cannot be undone."""
+    """Where copies differ, overwrite the others with the copy on this node, or on this disk
+    (NODE:PATH or id), even if they are the majority. This cannot be undone."""
 
 
 class DetachVolume(JobRequest):
