@@ -20,7 +20,7 @@ from vastskyd.manager.derived.health import (
 )
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.problems import find_problems, volume_problems
-from vastskyd.manager.derived.space import Space
+from vastskyd.manager.derived.space import Spaces, space_of, total
 from vastskyd.manager.derived.versions import version_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import missing_space, pool_report
@@ -167,11 +167,11 @@ def cluster_metrics(look: Look, *, is_writable: bool = True) -> Steps:
         yield single(CA_EXPIRY, cluster.ca.ends_s)
     yield single(WAITING, len(context.pending.waiting) + len(context.pending.unreported))
     yield from _nodes(look())
-    yield from _space(look)
+    spaces = yield from _space(look)
     yield from _disks(look)
     problems = _Problems(() if is_writable else (DATABASE_PROBLEM,))
     yield from _volumes(look, problems)
-    problems.update((each.kind, each.severity.value) for each in find_problems(look(), {}))
+    problems.update((each.kind, each.severity.value) for each in find_problems(look(), {}, spaces))
     yield Family(PROBLEMS, problems.items())
     yield from _jobs(look)
     yield from service_metrics.service_metrics(look)
@@ -193,18 +193,20 @@ def _nodes(context: PlanningContext) -> Steps:
 # --- disks -------------------------------------------------------------------------------
 
 
-def _space(look: Look) -> Steps:
-    context, space = look(), Space()
+def _space(look: Look) -> Generator[Family | None, bool | None, Spaces]:
+    context, spaces = look(), {}
     for node in tuple(context.records.nodes):
         if node in context.records.nodes:
-            space.add(context, node)
+            spaces[node] = space_of(context, node)
         if (yield None):
             context = look()
+    space = total(spaces)
     yield single(CAPACITY, space.capacity_bytes)
     yield single(USED, space.used_bytes)
     yield single(FREE, space.free_bytes)
     yield single(FREE_UNREACHABLE, space.free_unreachable_bytes)
     yield single(FREE_UNSCHEDULABLE, space.free_unschedulable_bytes)
+    return spaces
 
 
 def _disks(look: Look) -> Steps:

@@ -13,7 +13,7 @@ from vastskyd.manager.derived.health import (
     smart_warnings,
 )
 from vastskyd.manager.derived.protection import clock_skew, indispensable_for, without_failover
-from vastskyd.manager.derived.space import lack_of_reserve, lack_of_space
+from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
@@ -45,7 +45,7 @@ LOST_DISKS = (DiskState.FAILED, DiskState.MISSING, DiskState.UNSEEN)
 _ORDER = [Severity.ERROR, Severity.WARNING, Severity.INFO]
 
 
-def find_problems(context: PlanningContext, healths: Healths) -> list[Problem]:
+def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) -> list[Problem]:
     """Returns the problems of nodes, disks and volumes, in this order."""
     found = [each for node in context.records.nodes.values() for each in _of_node(context, node)]
     found += [
@@ -61,7 +61,7 @@ def find_problems(context: PlanningContext, healths: Healths) -> list[Problem]:
     found += (*unstable_legs(context), *stalled_jobs(context))
     for extension in context.extensions:
         found += extension.problems(context)
-    found += _of_protection(context)
+    found += _of_protection(context, spaces)
     if omitted_count := context.pending.omitted_count:
         message = f"{omitted_count} more volumes have not been checked yet"
         found.append(Problem(kind="volumes-pending", severity=Severity.INFO, message=message))
@@ -81,7 +81,7 @@ def _of_managers(context: PlanningContext) -> Iterator[Problem]:
         yield Problem(kind="manager-away", severity=Severity.WARNING, message=message, hint=hint)
 
 
-def _of_protection(context: PlanningContext) -> Iterator[Problem]:
+def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem]:
     """Yields one problem for all affected volumes or hosts, since they may be many."""
 
     def problem(
@@ -99,10 +99,10 @@ def _of_protection(context: PlanningContext) -> Iterator[Problem]:
     if names := sorted(context.records.volumes[each].name for each in in_too_few_racks(context)):
         hint = "separate them: `vastskyctl cluster rebalance`"
         yield problem("rack-shared", f"legs of {join_names(names)} share a rack", hint)
-    if message := lack_of_space(context):
+    if message := lack_of_space(context, spaces):
         hint = "enrol disks, delete volumes, or rebalance: snapshots and rebuilds need free space"
         yield problem("cluster-lacks-space", message, hint)
-    if message := lack_of_reserve(context):
+    if message := lack_of_reserve(context, spaces):
         yield problem("rebuild-lacks-space", message, "enrol disks elsewhere, or delete volumes")
     if message := clock_skew(context):
         yield problem("clock-skew", message, "synchronize all hosts: `timedatectl set-ntp true`")
@@ -183,7 +183,7 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         message = f" is claimed by two machines: {both[0]} is connected, and {both[1]} is refused"
         hint = "on the copy, stop vastskyd and delete /var/lib/vastsky"
         yield problem("node-duplicate", message, hint)
-    if needed := indispensable_for(context, node):
+    if node.maintenance and (needed := indispensable_for(context, node)):
         message = f" is in maintenance, but {join_names(needed)} would be unavailable without it"
         hint = f"keep it on, or move the data: `vastskyctl node maintain {node.id} --evacuate`"
         yield problem("node-needed", message, hint)

@@ -54,11 +54,10 @@ def blocking_manager(context: PlanningContext) -> str:
 
 
 def clock_skew(context: PlanningContext) -> str:
-    statuses = ((node, context.node_status[node]) for node in sorted(context.records.nodes))
-    skews = [
+    skews = sorted(
         f"{node} ({format_duration(abs(skew_s))} {'ahead' if skew_s > 0 else 'behind'})"
-        for node, status in statuses
-        if status.online and (skew_s := status.skew_s)
-    ]
+        for node, status in context.node_status.items()
+        if (skew_s := status.skew_s) and status.online and node in context.records.nodes
+    )
     manager = context.records.the_cluster().manager
     return f"the time on {join_names(skews)} differs from that on {manager}" if skews else ""

@@ -30,7 +30,7 @@ from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.placement_views import placement_notes
 from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuild_start_s, worst_of
 from vastskyd.manager.derived.protection import blocking_manager
-from vastskyd.manager.derived.space import space_of
+from vastskyd.manager.derived.space import space_of, total
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_views import count_attached
 from vastskyd.manager.rules.hosts.disks import flush_notes
@@ -91,10 +91,11 @@ _COMPARED_EXTENTS_MAX = 1000
 def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
     state, node_status = context.records, context.node_status
     cluster = state.the_cluster()
-    space = space_of(context, state.nodes)
+    spaces = {node: space_of(context, node) for node in state.nodes}
+    space = total(spaces)
     disks = _count_disks(context)
     health = healths(context)
-    problems = find_problems(context, health)
+    problems = find_problems(context, health, spaces)
     volumes = _count_healths(context, health)
     tolerated = cluster_tolerance(context)
     blocking = blocking_manager(context) if tolerated else ""
@@ -213,7 +214,7 @@ def _node_state(context: PlanningContext, node: Node) -> str:
 
 def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
     node_status = context.node_status[node.id]
-    space = space_of(context, [node.id])
+    space = space_of(context, node.id)
     return NodeView(
         id=node.id,
         roles=node.roles,

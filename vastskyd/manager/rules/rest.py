@@ -11,7 +11,7 @@ from vastskyd.manager.state.first_reports import first_report_left_s
 from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
 from vastskyd.manager.state.space.disk_classes import is_outside_class
-from vastskyd.manager.state.space.racks import crowded_racks
+from vastskyd.manager.state.space.racks import crowded_racks, has_racks
 from vastskyd.manager.state.uses import is_working
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
@@ -52,6 +52,7 @@ class RestJudge:
 
     def __init__(self, context: PlanningContext) -> None:
         self._context = context
+        self._has_racks = has_racks(context)
         self._extents: dict[NodeId, Mapping[ExtentId, ExtentStatus] | None] = {}
         self._awaited: set[NodeId] = set()
 
@@ -73,7 +74,7 @@ class RestJudge:
             or _changes_cache(volume)
             or has_unsafe_transport(volume)
             or volume.outside_class != is_outside_class(self._context, volume)
-            or volume.crowded_racks != crowded_racks(self._context, volume)
+            or volume.crowded_racks != (self._has_racks and crowded_racks(self._context, volume))
             or has_clones(volume)
             or is_scrub_due(self._context, volume)
             or is_snapshot_due(self._context, volume)

@@ -21,7 +21,7 @@ from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.space.balancing import Sweep
 from vastskyd.manager.state.space.disk_classes import is_outside_class
 from vastskyd.manager.state.space.marks import has_marks, moving_segments, targets_of
-from vastskyd.manager.state.space.racks import crowded_racks
+from vastskyd.manager.state.space.racks import crowded_racks, has_racks
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
@@ -43,8 +43,10 @@ _QUEUED = "waiting for the moves of other volumes"
 
 def follow_classes(context: PlanningContext) -> None:
     """Records which volumes have legs outside their class, or several in one rack."""
+    is_racked = has_racks(context)
     for volume in context.volumes():
-        is_outside, racks = is_outside_class(context, volume), crowded_racks(context, volume)
+        is_outside = is_outside_class(context, volume)
+        racks = crowded_racks(context, volume) if is_racked else 0
         if (volume.outside_class, volume.crowded_racks) != (is_outside, racks):
             after = msgspec.structs.replace(volume, outside_class=is_outside, crowded_racks=racks)
             context.records.put(after)

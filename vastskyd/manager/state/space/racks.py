@@ -10,6 +10,10 @@ def _count_racks(nodes: list[Node]) -> int:
     return len({node.rack or (node.id,) for node in nodes})
 
 
+def has_racks(context: PlanningContext) -> bool:
+    return any(node.rack for node in context.records.nodes.values())
+
+
 def crowded_racks(context: PlanningContext, volume: Volume) -> int:
     """Returns the value of `Volume.crowded_racks`."""
     nodes, found = context.records.nodes, []
