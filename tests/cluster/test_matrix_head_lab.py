@@ -43,7 +43,7 @@ def test_head_power_cut(cluster: Cluster) -> None:
 def test_head_hangs_while_its_volume_moves(cluster: Cluster) -> None:
     """It has a standby, which takes over; when it returns nothing that it still wrote counts."""
     with row(cluster, "head-hangs-while-its-volume-moves", "two") as it:
-        cluster.ctl(f"volume set two --standby {MANAGER}")
+        cluster.ctl(f"volume set two --standby {MANAGER} --standby {HEAD}")
         it.strike(cluster[HEAD].pause)
         it.says(
             status=[f"node {HEAD} is unreachable"],

@@ -97,7 +97,9 @@ def test_manager_clock_jumps(cluster: Cluster) -> None:
         for jump_s in (HOUR_S, -2 * HOUR_S, HOUR_S):
             it.strike(partial(jump, cluster, jump_s))
             it.goes_on(10)
-            it.says_nothing()
+            if jump_s < 0:
+                it.says(status=["the time on .* differs"], noticed_after_s=30)
+        it.mended()
         cluster.kill_daemon(HEAD)
         cluster.online()
         it.goes_on()

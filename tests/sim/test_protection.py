@@ -116,7 +116,7 @@ def test_the_only_manager_is_named(managers: int, copies: int, layout: str, bloc
 
 
 @pytest.mark.parametrize("is_attached", [False, True])
-@pytest.mark.parametrize("host", long_except(["s1", "s2", "s3"], "s1"))
+@pytest.mark.parametrize("host", long_except(["s1", "s2", "s3"], "s3"))
 def test_copies_in_maintenance_are_removed_first(host: str, is_attached: bool) -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.create("v", 16 * MIB, copies=3)

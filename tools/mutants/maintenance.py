@@ -56,7 +56,7 @@ MUTANTS = (
         "fewer copies leave the last one on a host that may be switched off",
         "vastskyd/manager/rules/legs/migration.py",
         ("bool(in_maintenance(context, [leg])),", ""),
-        "tests/sim/test_protection.py::test_copies_in_maintenance_are_removed_first[s1-False]",
+        "tests/sim/test_protection.py::test_copies_in_maintenance_are_removed_first[s3-False]",
     ),
     mutant(
         "the-only-standby-head-is-removed",

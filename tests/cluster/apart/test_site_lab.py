@@ -25,7 +25,7 @@ SHARE_ADDRESS = f"{PREFIX}210"
 JOB_S = 600
 VOLUMES = {
     "secret": ("--encrypt --thin", SECOND),
-    "parity": (f"--layout raid5 --legs 3 --standby {SECOND}", LEADER),
+    "parity": (f"--layout raid5 --legs 3 --standby {SECOND} --standby {LEADER}", LEADER),
     "vm": ("--shared", LEADER),
 }
 
