@@ -135,6 +135,7 @@ class FakeThinPools(FakeDm):
                 await self._door.point("pools.ensure_pool.map")
                 await self._call(name, "set up", self._start(name, table.block_bytes, new=new))
                 return
+            await self._call(name, "set up", asyncio.sleep(0))  # an earlier call may still block
             await self._ensure_parts(name, table)
             await self._door.point("pools.ensure_pool.length")
             pool = self._pool(name)
