@@ -64,6 +64,7 @@ _DEVICE_CHANGES = frozenset(
     }.items()
     for call in calls.split()
 )
+_WIPING = {"disks.wipe": 1, "disks.wipe.done": -1}
 _SCHEDULED = (JobKind.BACKUP, JobKind.RESTORE, JobKind.VERIFY, JobKind.PRUNE, JobKind.SCRUB)
 
 _watches: list["_Watch"] = []
@@ -93,11 +94,12 @@ class _Watch:
         self.is_waived = False
         self._loop, self._task = asyncio.get_running_loop(), asyncio.current_task()
         self._starts = Counter[str]()
+        self._wipes = Counter[Door]()
         self._scheduled_s: dict[str, float] = {}
         # The periods in which each record, and each host's devices, changed.
         self._records: dict[str, set[float]] = {}
         self._devices: dict[str, set[float]] = {}
-        self._disturbed_s = self._changed_s = self._passed_s = self._skew_s = 0.0
+        self._disturbed_s = self._changed_s = self._wiped_s = self._skew_s = 0.0
         self._sampled_s = self._revision = 0.0
         self._samplings = 0
         self._manager: Manager | None = None
@@ -118,6 +120,8 @@ class _Watch:
         def passed(door: Door, point: str) -> Fault | None:
             if point in _DEVICE_CHANGES:
                 self._busy(self._devices, f"{door.host} keeps calling {point[:-5]}")
+            elif point in _WIPING:
+                self._wipes[door] += _WIPING[point]
             is_fault = True  # unless the call returns
             try:
                 is_fault = (fault := point_now(door, point)) is not None
@@ -178,7 +182,7 @@ class _Watch:
             self._busy(self._records, f"record {key} of the {table} keeps changing")
 
     def _follow_pass(self, manager: Manager, context: PlanningContext) -> None:
-        self._manager, self._passed_s = manager, self._loop.time()
+        self._manager, now_s = manager, self._loop.time()
         if abs((skew_s := context.wall_s - context.monotonic_s) - self._skew_s) > 1:
             self._skew_s = skew_s
             self._disturb()
@@ -188,8 +192,11 @@ class _Watch:
         if context.history.next_s == self._sampled_s:
             return
         self._sampled_s, self._samplings = context.history.next_s, self._samplings + 1
+        if any(count and not door.closed for door, count in self._wipes.items()):
+            self._wiped_s = now_s  # large disks are wiped in chunks that take hours here
+        quiet_s = now_s - max(self._disturbed_s, self._wiped_s)
         for job_id, sample in context.history.jobs.items():
-            if min(sample.idle_s, self._passed_s - self._disturbed_s) >= STALLED_S:
+            if min(sample.idle_s, quiet_s) >= STALLED_S:
                 job = context.records.jobs[job_id]
                 self._fail(
                     f"the job `{job.kind} {job.about}` neither advances nor names an obstacle:"

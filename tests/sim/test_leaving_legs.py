@@ -340,7 +340,9 @@ def test_leg_that_cannot_move_does_not_hold_up_another(stuck: int) -> None:
         await add_disk(cluster, disks[1 - stuck].node)
         with redundancy_kept():
             job = await cluster.start_job(requests.RetireDisk(disk=disks[stuck].id))
-            await cluster.do(requests.RetireDisk(disk=disks[1 - stuck].id))
+            other = disks[1 - stuck].id
+            await cluster.ask(requests.RetireDisk(disk=other))
+            await cluster.until("it is retired", 60, lambda: other not in cluster.state().disks)
         (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
         assert "continue to use it" in shown.message
 
