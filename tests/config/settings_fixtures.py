@@ -29,6 +29,7 @@ heartbeat_s = 1.5
 dead_after_s = 9
 rebuild_delay_s = 0
 failover_delay_s = 1
+parity_leg_timeout_s = 30
 [rebuild]
 per_disk = 2
 rate_min_kib_s = 0

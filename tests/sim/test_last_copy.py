@@ -22,7 +22,7 @@ async def two_copies(cluster: SimCluster) -> tuple[str, str]:
     return first, second
 
 
-@pytest.mark.parametrize("later_s", long_except([0.5, 2.5, 3.5, 4.5], 2.5))
+@pytest.mark.parametrize("later_s", long_except([0.5, 1.5, 2.5, 3.2], 2.5))
 def test_writes_continue_on_the_host_that_only_paused(later_s: float) -> None:
     """One storage host pauses, the other loses its power seconds later, for good."""
 
@@ -41,7 +41,7 @@ def test_writes_continue_on_the_host_that_only_paused(later_s: float) -> None:
     simulate(body, lambda: SimCluster(81))
 
 
-@pytest.mark.parametrize("later_s", [0.5, 3.0])
+@pytest.mark.parametrize("later_s", [0.5, 1.6])
 def test_unreachable_copy_does_not_become_the_last_one(later_s: float) -> None:
     """Its host lives, and the manager reaches it: that alone is of no use to the head."""
 

@@ -28,7 +28,10 @@ def test_uniformly_slow_disks_keep_their_legs(latency_s: float) -> None:
     measure(body, KINDS)
 
 
-@pytest.mark.parametrize(("kind", "latency_s"), [("two", 3.5)])
+@pytest.mark.parametrize(
+    ("kind", "latency_s"),
+    long_except([("two", 3.5), ("raid5", 1.55), ("raid5", 2.5)]),
+)
 def test_slow_disk_does_not_pause_writes_continuously(kind: str, latency_s: float) -> None:
     """Its reads may succeed, so that its leg can be added again."""
 

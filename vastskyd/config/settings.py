@@ -31,6 +31,7 @@ ALLOWED_VALUES: dict[str, str] = {
     "auto_enroll": "a list of at most 64 patterns of names in /dev/disk/by-id or /dev/disk/by-path,"
     ' as in auto_enroll = ["/dev/disk/by-id/nvme-*"]',
     "timeouts.leg_timeout_s": "seconds from 1 to 600",
+    "timeouts.parity_leg_timeout_s": "seconds up to 600, or 0 to derive it from leg_timeout_s",
     "timeouts.heartbeat_s": "seconds from 0.2 to 60",
     "timeouts.dead_after_s": "seconds from 1 to 600, at least twice heartbeat_s",
     "timeouts.rebuild_delay_s": "seconds from 0 to 604800 (a week)",
@@ -106,6 +107,7 @@ class Timeouts(Record):
     dead_after_s: Annotated[float, msgspec.Meta(ge=1, le=600)] = 6.0
     rebuild_delay_s: _Week = 600.0
     failover_delay_s: _Week = 5.0
+    parity_leg_timeout_s: Annotated[float, msgspec.Meta(ge=0, le=600)] = 0.0
 
 
 class Rebuild(Record):

@@ -35,6 +35,8 @@ _ROUND_S = 0.5
 _END_PATHS_TIMEOUT_S = 8.0
 # The limit of concurrent requests per storage host, so that a slow host does not delay others.
 _ASKED_AT_ONCE = 4
+# A host is probed when a connection has taken this long. TCP repeats its request after a second.
+_PROBE_AFTER_S, _PROBE_S = 0.4, 1.4
 _CACHE_ID = re.compile(r"[0-9a-f]{16}")
 
 
@@ -60,7 +62,7 @@ class Connections:
     """Tracks each leg's connection.
 
     `addresses` are this host's, by network, and `port` is its vastskyd's. `changed` is called when
-    a connection attempt succeeds or fails.
+    a connection attempt succeeds or fails. `silent` are the hosts that answer on no network.
     """
 
     def __init__(
@@ -80,6 +82,8 @@ class Connections:
         self._changed = changed
         self._attempts: dict[_LegKey, _Attempt] = {}
         self.made: dict[_LegKey, Connection] = {}
+        self.silent: set[NodeId] = set()
+        self._probes: dict[NodeId, asyncio.Task[None]] = {}
         self._lost: set[PathName] = set()
         self._asking: defaultdict[NodeId, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(_ASKED_AT_ONCE)
@@ -102,7 +106,7 @@ class Connections:
         return frozenset(self._lost)
 
     async def stop(self) -> None:
-        tasks = [attempt.task for attempt in self._attempts.values()]
+        tasks = [attempt.task for attempt in self._attempts.values()] + [*self._probes.values()]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -124,6 +128,24 @@ class Connections:
         attempt = self._attempts[key] = _Attempt(task)
         if before is not None:
             attempt.failures, attempt.message = before.failures, before.message
+        if action.server not in self._probes or self._probes[action.server].done():
+            self._probes[action.server] = asyncio.create_task(self._probe(key, action))
+
+    async def _probe(self, key: _LegKey, action: Connect) -> None:
+        await self._clock.sleep(_PROBE_AFTER_S)
+        addresses = tuple(endpoint.address for endpoint in action.endpoints)
+        port, is_silent = action.port or self._port, False
+        try:
+            is_silent = key in self._attempts and await self._peers.is_silent(
+                addresses, port, _PROBE_S
+            )
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            log.warning("%s", as_vastsky_error(f"probe {action.server}", raised).message)
+        if not is_silent:
+            self.silent.discard(action.server)
+        elif action.server not in self.silent:
+            self.silent.add(action.server)
+            self._changed()
 
     def _until_retry_s(self, failures: int) -> float:
         """Returns the time until the next attempt.
@@ -166,6 +188,7 @@ class Connections:
 
     async def _connect_once(self, action: Connect, timeout_s: int) -> None:
         address, cache = await self._end_paths(action)
+        self.silent.discard(action.server)
         if lost := {path for path in action.cached if path.cache != cache}:
             log.warning("leg %s: its disk may have lost unflushed writes", action.extent)
             self._lost |= lost

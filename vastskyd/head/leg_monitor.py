@@ -1,7 +1,7 @@
 """Decides when a leg without a working path counts as failed."""
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 import msgspec
@@ -19,14 +19,15 @@ from vastskyd.head.request_timeouts import (
     Connection,
     Loss,
     longest_by_host,
+    other_legs,
     timeout_of_others_s,
     tolerated_s,
 )
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, PathName
-from vastskyd.model.ids import ExtentId
-from vastskyd.model.state.desired_state import HeadDesiredState
+from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec
 from vastskyd.ports.md import MemberState
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
 
@@ -40,12 +41,14 @@ _VERDICT_S = 7.0
 _ASSEMBLY_S = 30.0
 # For legs on hosts in maintenance, which are expected to be switched off.
 _MAINTENANCE_TIMEOUT_S = 0.5
+# For legs on a host that answers on no network, in leg timeouts.
+_SILENT_FACTOR = 0.4
 # A path counts as recovered this long after a resubmitted request would have timed out.
 _STEADY_S = 2.0
 # A slow disk must complete its old requests before it gets a new connection.
 _DRAIN_FACTOR = 3
 # A parity leg that returns after it was dropped is rebuilt whole, so it gets more leg timeouts.
-_PARITY_FACTOR = 6
+_PARITY_FACTOR = 2
 _PARITY_MAX_S = 30.0
 
 
@@ -106,6 +109,8 @@ class LegMonitor:
 
     def __init__(self, leg_timeout_s: float) -> None:
         self.leg_timeout_s = leg_timeout_s
+        self.parity_timeout_s = 0.0
+        self._silent: set[ExtentId] = set()
         self._watched: dict[tuple[ExtentId, int], _Watched] = {}
         self._in_maintenance: frozenset[ExtentId] = frozenset()
         self._with_parity: frozenset[ExtentId] = frozenset()
@@ -122,9 +127,11 @@ class LegMonitor:
         """Returns how long a leg may have no path."""
         if extent in self._in_maintenance:
             return min(self.leg_timeout_s, _MAINTENANCE_TIMEOUT_S)
+        is_silent = extent in self._silent
         if extent in self._with_parity:
-            return max(self.leg_timeout_s, min(_PARITY_FACTOR * self.leg_timeout_s, _PARITY_MAX_S))
-        return self.leg_timeout_s
+            longer_s = 0.0 if is_silent else min(_PARITY_FACTOR * self.leg_timeout_s, _PARITY_MAX_S)
+            return max(self.leg_timeout_s, self.parity_timeout_s or longer_s)
+        return self.leg_timeout_s * (_SILENT_FACTOR if is_silent else 1)
 
     def request_timeout_s(self, action: Connect, now_s: float) -> int | None:
         """Returns the request timeout of a leg's next connection, or None while a leg that is too
@@ -151,10 +158,11 @@ class LegMonitor:
         now_s: float,
         lost_caches: frozenset[PathName],
         made: Mapping[tuple[ExtentId, int], Connection],
+        silent: Collection[NodeId],
     ) -> Watching:
         """Updates the history from the current observation, and returns the resulting decisions.
-        `lost_caches` are the connections whose unflushed writes may be lost, and `made` has the
-        latest connection of each extent and epoch."""
+        `lost_caches` are the connections whose unflushed writes may be lost, `made` has the
+        latest connection of each extent and epoch, and `silent` hosts answer on no network."""
         self._made = made
         paths = {kernel_name(path.device): path for path in observed.paths}
         self._watched = {
@@ -192,9 +200,13 @@ class LegMonitor:
                 # An indispensable leg never counts as broken, only as unreachable.
                 why = "its server returns I/O errors"
                 failures[extent] = LegFailure(extent not in last, why)
+        dispensable = list(_dispensable(desired, observed, silent))
+        self._silent = {leg.extent for leg in dispensable if leg.node in silent}
+        for wanted in (leg for leg in dispensable if leg.departing):
+            failures.setdefault(wanted.extent, LegFailure(False, "its host is shutting down"))
         self._compare(desired, observed, unassembled, now_s)
         for key, watched in self._watched.items():
-            if why := self._overdue(key, watched, now_s):
+            if why := self._overdue(key, watched, silent, now_s):
                 failures.setdefault(key[0], LegFailure(False, why))
         for spec in desired.volumes:
             for segment in spec.active_segments():
@@ -227,14 +239,16 @@ class LegMonitor:
                         at_s = before[extent].at_s if extent in before else now_s
                         self._lost[extent] = Loss(at_s, limit_s, leg.state is LegState.IN_SYNC)
 
-    def _overdue(self, key: tuple[ExtentId, int], watched: _Watched, now_s: float) -> str:
+    def _overdue(
+        self, key: tuple[ExtentId, int], watched: _Watched, silent: Collection[NodeId], now_s: float
+    ) -> str:
         """Returns why the leg has had no stable path for too long, or an empty string. If the other
         legs are slow too, each new path with a longer request timeout restarts the timer."""
         if watched.since_s is None:
             return ""
         made, patience_s = self._made.get(key), self._timeout_s(key[0])
         others_s = self._others_s.get(key[0], 0)
-        timed_out = made is not None and made.may_have_timed_out(watched.lost_s)
+        timed_out = made and made.server not in silent and made.may_have_timed_out(watched.lost_s)
         if made and timed_out and made.timeout_s < min(TIMEOUT_MAX_S, others_s):
             drain_s = min(others_s, _DRAIN_FACTOR * patience_s)
             watched.expires_s = watched.lost_s + max(patience_s, drain_s)
@@ -373,6 +387,21 @@ def _last_of_their_set(desired: HeadDesiredState, observed: ObservedDevices) -> 
                 if len(working - {leg.name.extent}) < segment.parity.data_legs
             ]
     return frozenset(found)
+
+
+def _dispensable(
+    desired: HeadDesiredState, observed: ObservedDevices, silent: Collection[NodeId]
+) -> Iterator[LegSpec]:
+    """Yields the legs on silent or departing hosts without which their segments can continue."""
+    for spec in (spec for spec in desired.volumes if spec.attached):
+        for segment in spec.active_segments():
+            for leg in (leg for leg in segment.legs if leg.departing or leg.node in silent):
+                others, needed = other_legs(segment, leg.extent)
+                seen = (
+                    observed.leg(each.extent, spec.epoch) for each in others if not each.departing
+                )
+                if sum(each is not None and observed.works(each) for each in seen) >= needed:
+                    yield leg
 
 
 def _unassembled(desired: HeadDesiredState, observed: ObservedDevices) -> frozenset[ExtentId]:

@@ -134,8 +134,9 @@ class HeadRole:
         self._copies = False
         self._is_first_look = True
 
-    def set_leg_timeout(self, leg_timeout_s: float) -> None:
+    def set_leg_timeouts(self, leg_timeout_s: float, parity_timeout_s: float) -> None:
         self._monitor.leg_timeout_s = leg_timeout_s
+        self._monitor.parity_timeout_s = parity_timeout_s
         self._changed()
 
     def set_allowed_units(self, units: tuple[str, ...]) -> None:
@@ -258,8 +259,8 @@ class HeadRole:
     ) -> Mapping[VolumeId, Plan]:
         """Plans every volume and starts its next actions. Returns the plans."""
         lost = self._connections.lost_caches(observed.paths)
-        made = self._connections.made
-        seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost, made)
+        made, silent = self._connections.made, self._connections.silent
+        seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost, made, silent)
         for device in seen.cut:
             self._cut(device)
         for leg in seen.revive:

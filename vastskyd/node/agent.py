@@ -20,6 +20,7 @@ from vastskyd.model.record import Record
 from vastskyd.model.revisions import generation_of
 from vastskyd.model.state.capabilities import RELEASE_REPORT
 from vastskyd.model.state.desired_state import (
+    ExtentSpec,
     HeadDesiredState,
     NodeDesiredState,
     StorageDesiredState,
@@ -192,6 +193,9 @@ class NodeAgent:
 
     def _revision(self) -> int:
         return 0 if self._desired is None else self._desired.revision
+
+    def extents(self) -> tuple[ExtentSpec, ...]:
+        return () if self._desired is None else self._desired.storage.extents
 
     def local_volumes(self, *, connected: bool) -> tuple[views.LocalVolume, ...]:
         if self._desired is None or "head" not in self._reported:

@@ -25,6 +25,7 @@ from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.manager_client import ManagerClient
 from vastskyd.node.managers import Managers, with_managers
+from vastskyd.node.shutdown_notice import await_release, give_notice
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Clock, GenerationMemory, Kernel
@@ -78,6 +79,7 @@ class Tuning(msgspec.Struct, frozen=True):
     wipe_chunk_bytes: int = WIPE_CHUNK_BYTES
     allowed_units: tuple[str, ...] = ()
     zeroing_bytes_s: int = 0
+    parity_leg_timeout_s: float = 0.0
 
 
 class _PeersWithSelf:
@@ -99,6 +101,9 @@ class _PeersWithSelf:
 
     async def probe(self, node: NodeId, addresses: tuple[str, ...], port: int) -> bool:
         return node == self._me or await self._peers.probe(node, addresses, port)
+
+    async def is_silent(self, addresses: tuple[str, ...], port: int, for_s: float) -> bool:
+        return await self._peers.is_silent(addresses, port, for_s)
 
     async def reach(
         self,
@@ -203,6 +208,7 @@ class ClusterNode:
         )
         self._agent.add_service("backups", self._backups)
         self._agent.add_service("head", head)
+        head.set_leg_timeouts(tuning.leg_timeout_s, tuning.parity_leg_timeout_s)
         head.set_allowed_units(tuning.allowed_units)
         return head
 
@@ -264,7 +270,7 @@ class ClusterNode:
         if self.manager is not None:
             self.manager.set_policy(policy)
         if self._head is not None:
-            self._head.set_leg_timeout(tuning.leg_timeout_s)
+            self._head.set_leg_timeouts(tuning.leg_timeout_s, tuning.parity_leg_timeout_s)
             self._head.set_allowed_units(tuning.allowed_units)
         if self._storage is not None:
             self._storage.set_smart_interval(tuning.smart_interval_s)
@@ -274,6 +280,11 @@ class ClusterNode:
     async def forward(self, request: Record) -> Record:
         """Sends one of methods.ADMIN_REQUESTS to the manager, which may be this host."""
         return await self._manager_client.forward(request)
+
+    async def announce_shutdown(self) -> None:
+        """Notifies the manager, and gives the heads time to drop this host's legs."""
+        if await give_notice(self.identity.node, self.forward):
+            await await_release(self.identity.node, self._agent.extents, self._clock)
 
     async def list_changes(self, request: requests.ListChanges) -> views.ChangeList:
         """Lists the changed ranges of a volume that is attached to this host."""

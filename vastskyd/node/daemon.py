@@ -50,7 +50,7 @@ from vastskyd.node.managers import Managers, connection_delay_s
 from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.node.own_certificate import CertificateFiles
 from vastskyd.node.preflight import Preflight, missing_for
-from vastskyd.node.shutdown_notice import give_notice, is_shutting_down
+from vastskyd.node.shutdown_notice import is_shutting_down
 from vastskyd.node.transports import end_kernel_targets, make_target
 from vastskyd.peers import private_files
 from vastskyd.peers.ca import finish_save, parse_certificate, shown_by
@@ -125,8 +125,8 @@ class Host:
 
     async def prepare_stop(self) -> None:
         """Notifies the manager if the whole host is shutting down, not just vastskyd."""
-        if self._member is not None and self._identity is not None and await is_shutting_down():
-            await give_notice(self._identity.node, self._member.forward)
+        if self._member is not None and await is_shutting_down():
+            await self._member.announce_shutdown()
 
     async def _run_services(self) -> None:
         if self._identity is None and (token := self._credentials.join_token()):
@@ -581,6 +581,7 @@ def tuning(config: Config) -> tuple[Policy, Tuning]:
     )
     tuned = Tuning(
         leg_timeout_s=config.timeouts.leg_timeout_s,
+        parity_leg_timeout_s=config.timeouts.parity_leg_timeout_s,
         smart_interval_s=config.smart.interval_s,
         auto_enroll=config.auto_enroll,
         allowed_units=config.serve.units,

@@ -1,6 +1,9 @@
 """Connects to a node that has several addresses, and computes the reconnect backoff."""
 
 import asyncio
+import contextlib
+import errno
+import socket
 from collections.abc import Callable, Coroutine
 from typing import Any
 
@@ -10,6 +13,8 @@ from vastskyd.peers.stream import FrameStream
 
 # More doublings would change nothing, and 2.0**1024 overflows.
 _DOUBLINGS_MAX = 16
+_POLL_S = 0.05
+_NO_ANSWER = (errno.EINPROGRESS, errno.EALREADY, errno.EHOSTUNREACH, errno.ENETUNREACH)
 
 
 async def first_stream(
@@ -67,6 +72,23 @@ async def _abort(attempts: list[asyncio.Task[FrameStream]]) -> None:
     for stream in await asyncio.gather(*attempts, return_exceptions=True):
         if isinstance(stream, FrameStream):
             stream.abort()
+
+
+async def is_silent(addresses: tuple[str, ...], port: int, for_s: float) -> bool:
+    """See ports.Peers. It counts polls instead of seconds, so that a stall of this host does not
+    count. A local error shows nothing about the other host."""
+    with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+        sockets = {}
+        for address in addresses:
+            family = socket.AF_INET6 if ":" in address else socket.AF_INET
+            sockets[address] = stack.enter_context(socket.socket(family))
+            sockets[address].setblocking(False)
+        for _ in range(round(for_s / _POLL_S)):
+            if any(sockets[each].connect_ex((each, port)) not in _NO_ANSWER for each in sockets):
+                return False
+            await asyncio.sleep(_POLL_S)
+        return True
+    return False
 
 
 def backoff_s(attempt: int, limits: WireLimits, draw: Callable[[], float]) -> float:

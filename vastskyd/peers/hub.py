@@ -21,7 +21,7 @@ from vastskyd.model.protocol.levels import OLDEST
 from vastskyd.model.protocol.peer_requests import Ping
 from vastskyd.model.record import Record
 from vastskyd.peers.acceptor import Acceptor, AcceptorOptions, Met, OnJoin
-from vastskyd.peers.dialer import backoff_s, first_stream
+from vastskyd.peers.dialer import backoff_s, first_stream, is_silent
 from vastskyd.peers.hello import Identity, Peer, greet
 from vastskyd.peers.limits import WireLimits
 from vastskyd.peers.messages import Purpose
@@ -184,6 +184,9 @@ class PeerHub:
             self._log.detail("probe", node, f"not reached: {error.message}")
             return False
         return True
+
+    async def is_silent(self, addresses: tuple[str, ...], port: int, for_s: float) -> bool:
+        return await is_silent(addresses, port, for_s)
 
     async def reach(
         self,

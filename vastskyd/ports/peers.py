@@ -26,6 +26,10 @@ class Peers(Protocol):
     async def probe(self, node: NodeId, addresses: tuple[str, ...], port: int) -> bool:
         """Returns whether the node answers at any of its addresses."""
 
+    async def is_silent(self, addresses: tuple[str, ...], port: int, for_s: float) -> bool:
+        """Returns whether a host neither accepts nor refuses a connection at any of its addresses
+        for this long. Its kernel does that even if its vastskyd is down or its disks hang."""
+
     async def reach(
         self,
         node: NodeId,

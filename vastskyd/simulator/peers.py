@@ -6,6 +6,7 @@ checked against the types in model.protocol.peer_requests.
 """
 
 import asyncio
+import contextlib
 import random
 from collections.abc import Callable, Mapping
 
@@ -62,6 +63,7 @@ class SimPeers:
         self._number = 0
         self.listening: Callable[[], None] = lambda: None
         self.reaches: Callable[[NodeId], bool] = lambda _: False
+        self.host_answers: Callable[[str], bool] = lambda _: False
         self.network_changed = Signal()
         self.by_address: Callable[[NodeId, tuple[str, ...]], tuple[SimPeers, str] | None] = (
             lambda node, addresses: None
@@ -108,6 +110,15 @@ class SimPeers:
         if len(addresses) == 1:  # a probe of a single address tests that network
             return self.reaches(node) and self.by_address(node, addresses) is not None
         return self.reaches(node)
+
+    async def is_silent(self, addresses: tuple[str, ...], port: int, for_s: float) -> bool:
+        await self.door.point("peers.is_silent")
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(for_s):
+                while not any(map(self.host_answers, addresses)):
+                    await self.network_changed.wait()
+                return False
+        return True
 
     async def reach(
         self,

@@ -358,6 +358,12 @@ class World:
         daemon = self._peers(two)
         return daemon is not None and daemon.ready() and self.network.control_ok(one, two)
 
+    def _host_answers(self, name: str, address: str) -> bool:
+        host = self.network.host_at(address)
+        if host is None or not host.powered:
+            return False
+        return self.network.data_ok(name, host.name, host.addresses.index(address))
+
     def _by_address(
         self, one: str, two: str, addresses: tuple[str, ...]
     ) -> tuple[SimPeers, str] | None:
@@ -387,6 +393,7 @@ class World:
         peers = SimPeers(host.node, door, lambda: host.powered, self.failures.append)
         peers.listening = self.network.changed.fire
         peers.reaches = lambda other: self._reaches(name, other)
+        peers.host_answers = partial(self._host_answers, name)
         peers.network_changed = self.network.changed
         peers.by_address = lambda other, addresses: self._by_address(name, other, addresses)
         return DaemonPorts(

@@ -9,7 +9,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import MaintainNode, ResumeNode
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.maintenance import Maintenance
+from vastskyd.model.cluster.maintenance import DEPARTURE_S, Maintenance
 from vastskyd.model.cluster.records import Node, Severity
 from vastskyd.model.errors import CancelledError, ConflictError, InvalidError
 from vastskyd.model.state.capabilities import Capability
@@ -33,6 +33,9 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
         _check_dispensable(context, node)
     if node.maintenance is None or not request.shutting_down:
         _begin(context, node, request)
+    if request.shutting_down and (plan := context.records.nodes[node.id].maintenance):
+        plan = msgspec.structs.replace(plan, departs_until_s=context.wall_s + DEPARTURE_S)
+        context.records.put(msgspec.structs.replace(node, maintenance=plan))
     for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
         return job
     total_bytes = bytes_on(context, node) if request.empty else 0

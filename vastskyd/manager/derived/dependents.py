@@ -8,6 +8,7 @@ from vastskyd.manager.state.cluster_state import Change, ClusterState
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.disks import Disk, Extent, ExtentState
+from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.manager_records import Candidate, Retired
 from vastskyd.model.cluster.records import AttachmentState, Cluster, Node, Volume
 from vastskyd.model.cluster.uses import UseState
@@ -84,7 +85,8 @@ class Dependents:
             self.add_volumes(self._records.indexes.used_on.get(node, ()))
             for disk in self._records.disks_of(node):
                 self._add_volumes_on(disk)
-        elif _is_in_maintenance(old) is not _is_in_maintenance(new):
+        elif _of_maintenance(old) != _of_maintenance(new):
+            self.add_volumes(self._records.indexes.attached_on.get(node, ()))
             for disk in self._records.disks_of(node):
                 self._add_volumes_on(disk)
 
@@ -161,8 +163,9 @@ def _of_node(record: Record | None) -> object:
     return record.addresses, record.port, record.export_port, record.rack, record.unseen, roles
 
 
-def _is_in_maintenance(record: Record | None) -> bool:
-    return isinstance(record, Node) and record.maintenance is not None
+def _of_maintenance(record: Record | None) -> object:
+    plan = record.maintenance if isinstance(record, Node) else None
+    return plan is not None, is_departing(plan)
 
 
 def _of_disk(record: Record | None) -> object:

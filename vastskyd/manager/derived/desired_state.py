@@ -18,6 +18,7 @@ from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.network import ISCSI_PORT, NVME_PORT
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import CloneSource, Snapshot
@@ -455,9 +456,11 @@ def _leg_spec(
     own = node.id == head.id and source_volume(extent.disk) is None
     local = own and not _is_looped_back(context, volume, segment, leg, disk)
     transport = _NBD if own else leg.transport
+    # If the head shuts down too, a clean detach may still spare the leg its resync.
+    departing = is_departing(node.maintenance) and not is_departing(head.maintenance)
     ready = _is_ready(status, attachment, None if local else (head.id, transport)) and (
         leg.state in (_IN_SYNC, _JOINING)
-        or leg.extent in admitted
+        or (leg.extent in admitted and not departing)
         or _may_be_needed(context, segment)
     )
     if not node_status.seen and not local:
@@ -488,6 +491,7 @@ def _leg_spec(
         # After its restart, the manager may not have heard of the head's own disks yet.
         expected=is_starting and not omitted and (own or (node_status.online and node_status.seen)),
         omitted=omitted,
+        departing=departing,
         suspect=_is_suspect(context, volume, attachment, segment, node.id),
         write_back=write_back and not volume.shared,
         shared_write_back=write_back and volume.shared,

@@ -7,6 +7,7 @@ from vastskyd.model.ids import VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 
 SHUTDOWN_S = 1800.0  # a server with a lot of memory takes minutes to reboot
+DEPARTURE_S = 30.0  # longer than vastskyd may take to stop
 
 
 class Maintenance(SparseRecord):
@@ -17,6 +18,7 @@ class Maintenance(SparseRecord):
         "shutting_down": 2,
         "life": 2,
         "began_offline": 3,
+        "departs_until_s": 4,
     }
 
     until_s: PointInTime
@@ -42,3 +44,9 @@ class Maintenance(SparseRecord):
     """With `until_back`, the id of the run of the node's vastskyd when the maintenance began."""
     began_offline: bool = False
     """The node had yet to connect to a new manager when the maintenance began."""
+    departs_until_s: PointInTime = 0.0
+    """While this is set, the host is shutting down, and heads drop its legs."""
+
+
+def is_departing(plan: Maintenance | None) -> bool:
+    return plan is not None and plan.departs_until_s > 0

@@ -225,6 +225,7 @@ class LegSpec(SparseRecord):
         "write_back": 2,
         "shared_write_back": 3,
         "omitted": 4,
+        "departing": 4,
     }
 
     extent: ExtentId
@@ -263,6 +264,8 @@ class LegSpec(SparseRecord):
     export the volume before the leg is write-through again."""
     omitted: bool = False
     """The leg is not fenced, and is not about to be: start the segment without waiting for it."""
+    departing: bool = False
+    """Its host is shutting down: drop the leg while it still works, if the others suffice."""
 
     @property
     def wants_write_back(self) -> bool:

@@ -17,7 +17,7 @@ from vastskyd.manager.rules.legs.transport_changes import paused_change_notes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.maintenance import Maintenance
+from vastskyd.model.cluster.maintenance import DEPARTURE_S, Maintenance
 from vastskyd.model.cluster.records import AttachmentState, Node, Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
@@ -36,6 +36,11 @@ def follow_maintenance(context: PlanningContext) -> None:
             end_maintenance(context, node, "its time limit has expired")
         elif plan.until_back and online and _has_returned(context, node, plan):
             end_maintenance(context, node, "it is back")
+        elif (
+            plan.departs_until_s
+            and not 0 < plan.departs_until_s - context.wall_s <= 2 * DEPARTURE_S
+        ):
+            _put(context, node, msgspec.structs.replace(plan, departs_until_s=0.0))
         elif plan.until_back and report and online and not (plan.life or plan.shutting_down):
             known = msgspec.structs.replace(plan, boot_id=report.boot_id, life=report.life)
             _put(context, node, known)
