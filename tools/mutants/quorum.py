@@ -167,6 +167,13 @@ MUTANTS = (
         "tests/head/test_leg_paths.py::test_release_waits_for_a_batch_that_changes_a_leg_of_its_segment",
     ),
     mutant(
+        "quorum-outdated-state-remembered",
+        "a restarted head drops legs by an in-sync set that a later daemon has replaced",
+        "vastskyd/node/desired_state_file.py",
+        ("state if installed_ns == self._installed_ns else None", "state"),
+        "tests/node/test_desired_state_file.py::test_state_of_another_installation_is_ignored",
+    ),
+    mutant(
         "quorum-stale-steps-unsaid",
         "a head reports the newest revision while steps of an older one are running",
         "vastskyd/head/service.py",

@@ -28,7 +28,7 @@ from vastskyd.head.planning.actions import (
     UnmapSnapshot,
     UnmapVolume,
 )
-from vastskyd.head.planning.assembly import Plan, plan_volume
+from vastskyd.head.planning.assembly import Plan, plan_leg_repairs, plan_volume
 from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.leg_paths import free_releases, legs_changed, new_paths
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
@@ -55,7 +55,7 @@ from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.protocol.peer_requests import OpenUse, UseOpened
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import HeadReportedState, VolumeStatus
-from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.host import Clock, DesiredStateMemory, Kernel
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume
@@ -106,7 +106,10 @@ class HeadRole:
         leg_timeout_s: float,
         changed: Callable[[], None],
         dead_after_s: float = DEAD_AFTER_S,
+        memory: DesiredStateMemory | None = None,
     ) -> None:
+        self._memory = memory
+        self._remembered = None if memory is None else memory.read()
         self._kernel = kernel
         self._clock = clock
         self._changed = changed
@@ -188,17 +191,22 @@ class HeadRole:
         self, desired: HeadDesiredState | None, revision: int
     ) -> tuple[HeadReportedState, int]:
         """Observes the devices and starts the next actions of every volume in the background, so
-        that a hanging kernel call delays neither other volumes nor the report. Changes no device
-        until a desired state was received.
+        that a hanging kernel call delays neither other volumes nor the report. Until a desired
+        state was received, it only reconnects and drops legs, by the state before its restart.
 
         Returns the report and the oldest revision from which a running action was planned, or
         `revision` if none is running. The manager relies on that revision.
         """
         await self._observer.test_kernel()
         if desired is None:
+            if self._remembered is not None and self._remembered.volumes:
+                await self._repair_legs(self._remembered)
             if self._server.has_unguided_addresses():
                 self._server.look_unguided(await self._observer.look())
             return HeadReportedState(kernel_lacks=self._observer.kernel_lacks), 0
+        if self._memory is not None and desired is not self._remembered:
+            self._memory.write(desired)
+            self._remembered = desired
         busy = self._begin_pass(desired)
         observed = await self._observer.look()
         self._copies = (
@@ -250,14 +258,16 @@ class HeadRole:
         }
         return busy
 
-    async def _act_on(
-        self,
-        desired: HeadDesiredState,
-        observed: ObservedDevices,
-        busy: Container[VolumeId],
-        revision: int,
-    ) -> Mapping[VolumeId, Plan]:
-        """Plans every volume and starts its next actions. Returns the plans."""
+    async def _repair_legs(self, last: HeadDesiredState) -> None:
+        self._begin_pass(last)
+        observed = await self._observer.look()
+        failures = self._watch_legs(last, observed)
+        for spec in last.volumes:
+            self._begin(spec.id, plan_leg_repairs(spec, observed, failures), 0)
+
+    def _watch_legs(
+        self, desired: HeadDesiredState, observed: ObservedDevices
+    ) -> Mapping[ExtentId, LegFailure]:
         lost = self._connections.lost_caches(observed.paths)
         made, silent = self._connections.made, self._connections.silent
         seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost, made, silent)
@@ -267,14 +277,25 @@ class HeadRole:
             self._start(leg.dm_name(), partial(self._kernel.dm.retry_leg, leg))
         for leg in self._monitor.to_suspend(observed, desired, self._clock.monotonic_s()):
             self._start(leg.dm_name(), partial(self._suspend, leg))
+        return seen.failures
+
+    async def _act_on(
+        self,
+        desired: HeadDesiredState,
+        observed: ObservedDevices,
+        busy: Container[VolumeId],
+        revision: int,
+    ) -> Mapping[VolumeId, Plan]:
+        """Plans every volume and starts its next actions. Returns the plans."""
+        failures = self._watch_legs(desired, observed)
         self._follow_uses(desired, observed, busy)
-        plans = self._plans(desired, observed, seen.failures)
+        plans = self._plans(desired, observed, failures)
         self._server.look(desired, observed, plans)
         for volume, plan in plans.items():
             self._begin(volume, plan.actions, revision)
             if volume in busy:
                 self._unblock(volume, plan, observed)
-        self._clear_orphans(desired, observed, seen.failures, revision)
+        self._clear_orphans(desired, observed, failures, revision)
         await self._syncs.apply(desired, observed)
         self._scrubber.look(desired, observed)
         return plans

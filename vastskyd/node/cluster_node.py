@@ -28,7 +28,7 @@ from vastskyd.node.managers import Managers, with_managers
 from vastskyd.node.shutdown_notice import await_release, give_notice
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
-from vastskyd.ports.host import Clock, GenerationMemory, Kernel
+from vastskyd.ports.host import Clock, DesiredStateMemory, GenerationMemory, Kernel
 from vastskyd.ports.peers import Handler, Peers
 from vastskyd.ports.shared_records import ManagerMembers, SharedRecords
 from vastskyd.ports.store import DatabaseFile
@@ -67,6 +67,7 @@ class Ports(msgspec.Struct, frozen=True):
     shared: SharedRecords | None = None
     members: ManagerMembers | None = None
     generation: GenerationMemory | None = None
+    head_memory: DesiredStateMemory | None = None
 
 
 class Tuning(msgspec.Struct, frozen=True):
@@ -205,6 +206,7 @@ class ClusterNode:
             tuning.leg_timeout_s,
             partial(self._agent.wake, "head"),
             dead_after_s,
+            ports.head_memory,
         )
         self._agent.add_service("backups", self._backups)
         self._agent.add_service("head", head)

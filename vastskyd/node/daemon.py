@@ -43,6 +43,7 @@ from vastskyd.node import bootstrap
 from vastskyd.node.certificate_renewal import Certificates
 from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
 from vastskyd.node.credentials import Credentials
+from vastskyd.node.desired_state_file import DesiredStateFile
 from vastskyd.node.export_certificates import ServerCertificates
 from vastskyd.node.kernel import HostKernel
 from vastskyd.node.manager_storage import ManagerStorage
@@ -236,6 +237,7 @@ class Host:
             shared=storage.shared,
             members=storage.members,
             generation=storage.generation,
+            head_memory=DesiredStateFile(config.runtime_path / "head-state"),
         )
         dead_after_s = self._config.timeouts.dead_after_s
         self._member = ClusterNode(identity, ports, *tuning(self._new_config), dead_after_s)

@@ -2,6 +2,7 @@
 
 from typing import Protocol
 
+from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.block_counters import BlockStatistics
 from vastskyd.ports.crypt import Crypt
 from vastskyd.ports.devicemapper import DeviceMapper
@@ -74,6 +75,15 @@ class GenerationMemory(Protocol):
         """Returns 0 if there was none."""
 
     def write(self, generation: int) -> None: ...
+
+
+class DesiredStateMemory(Protocol):
+    """Stores the desired state that the head last acted on, until the host reboots."""
+
+    def read(self) -> HeadDesiredState | None:
+        """Returns the state of the last `write` or None, but never an earlier state."""
+
+    def write(self, state: HeadDesiredState) -> None: ...
 
 
 class Clock(Protocol):

@@ -152,6 +152,7 @@ class DaemonCluster:
             shared=ports.shared if manages else None,
             members=ports.members,
             generation=ports.generation,
+            head_memory=ports.head_memory,
         )
         member = self.members[ports.node] = ClusterNode(
             identity, node_ports, self.policy, self.tuning

@@ -16,6 +16,7 @@ from vastskyd.model.cluster.manager_records import Access
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import DamagedError, DeviceError, NoSpaceError, NotFoundError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.store import DatabaseFile, Store
 from vastskyd.simulator.backup_targets import FakeBackupRunner, FakeTarget
 from vastskyd.simulator.faults import DaemonCrash, Door, FaultPlan, NoFaults
@@ -57,6 +58,17 @@ PLAIN_HARDWARE = Hardware()
 _SHUFFLED_NETWORKS = ("192.168.1", "10.9.0", "10.10.0", "172.16.0")
 
 
+@dataclass
+class FakeDesiredStateMemory:
+    state: HeadDesiredState | None = None
+
+    def read(self) -> HeadDesiredState | None:
+        return self.state
+
+    def write(self, state: HeadDesiredState) -> None:
+        self.state = state
+
+
 @dataclass(frozen=True)
 class DaemonPorts:
     node: NodeId
@@ -71,6 +83,7 @@ class DaemonPorts:
     shared: FakeSharedRecords
     members: FakeManagerMembers
     generation: FakeGenerationMemory
+    head_memory: FakeDesiredStateMemory
     peers: SimPeers
     clock: SimClock
 
@@ -225,6 +238,7 @@ class World:
         self.full_stores: dict[str, None] = {}
         self.shared = SharedMembers(self.network, self.spawn)
         self.generations: dict[str, int] = {}
+        self._head_memories: dict[str, FakeDesiredStateMemory] = {}
         self.backup_targets: dict[str, FakeTarget] = {}
         self.slow_commits = 0.01
         # When each host last lost its power, and when it last got it back.
@@ -420,6 +434,7 @@ class World:
             ),
             members=FakeManagerMembers(self.shared, name, door),
             generation=FakeGenerationMemory(self.generations, name, self.failures.append),
+            head_memory=self._head_memories.setdefault(name, FakeDesiredStateMemory()),
             peers=peers,
             clock=SimClock(self.rng(f"tokens:{name}:{self._lives}"), lambda: host.skew_s),
         )
@@ -489,6 +504,7 @@ class World:
             daemon.kill()
         self.hosts[host].power_cut()
         self.generations.pop(host, None)
+        self._head_memories.pop(host, None)
         if self.reboot_s is not None:
             self.spawn(self._reboot(host))
 

@@ -12,6 +12,7 @@ import msgspec
 
 from vastskyd.head.planning.actions import (
     Action,
+    Connect,
     Disconnect,
     MakeWritable,
     MapVolume,
@@ -33,7 +34,13 @@ from vastskyd.head.planning.layouts.array_legs import is_complete
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.layouts.parity import is_starting, open_journals
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
-from vastskyd.head.planning.leg_paths import choose_path, connect, has_other_mode, is_spare
+from vastskyd.head.planning.leg_paths import (
+    choose_path,
+    connect,
+    has_other_mode,
+    is_spare,
+    new_paths,
+)
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
@@ -155,6 +162,17 @@ def plan_volume(
     if spec.pool is not None:
         status = msgspec.structs.replace(status, pool=report_of(draft))
     return Plan(tuple(draft.actions), _with_changes(status, targets, observed), releases)
+
+
+def plan_leg_repairs(
+    spec: VolumeSpec, observed: ObservedDevices, failures: Mapping[ExtentId, LegFailure]
+) -> tuple[Action, ...]:
+    """Returns only the actions that end the wait of a running volume's queued I/O."""
+    if not spec.attached or spec.id not in observed.volumes:
+        return ()
+    plan = plan_volume(spec, observed, failures, ())
+    connects = (a for a in plan.actions if isinstance(a, Connect) and a.extent in observed.legs)
+    return (*plan.releases, *new_paths(plan.actions, observed, frozenset()), *connects)
 
 
 def _drop_legs(draft: Draft, segments: tuple[ObservedSegment, ...]) -> tuple[StopQueueing, ...]:
