@@ -81,7 +81,12 @@ def _overlooked(manager: Manager, passed_s: float, wall_s: float) -> list[str]:
     if not context.records.changed:
         return []
     pending = list(manager._pending._not_at_rest)
-    return [f"of {pending} pending:", *map(str, context.records._changes.items())]
+    changes = (
+        difference
+        for (table, key), record in context.records._changes.items()
+        for difference in _differences(getattr(manager._state, table).get(key), record, str(key))
+    )
+    return [f"of {pending} pending:", *changes]
 
 
 def _indexed_wrongly(records: ClusterState) -> list[str]:
@@ -111,13 +116,26 @@ def _told_wrongly(manager: Manager, told: Mapping[NodeId, NodeDesiredState]) -> 
         return []
     states = desired_states(_fresh_context(manager))
     return [
-        f"{node} has to be told\n{states.get(node)}\nand not\n{state}"
+        difference
         for node, state in told.items()
         if node in manager._state.nodes
         and manager._node_status[node].online
         and node not in manager._unaccepted
-        and _contents(states.get(node)) != _contents(state)
+        for difference in _differences(_contents(state), _contents(states.get(node)), node)
     ]
+
+
+def _differences(old: Any, new: Any, where: str) -> Iterator[str]:
+    if old == new:
+        return
+    if isinstance(old, msgspec.Struct) and type(old) is type(new):
+        for name in old.__struct_fields__:
+            yield from _differences(getattr(old, name), getattr(new, name), f"{where}.{name}")
+    elif isinstance(old, tuple) and isinstance(new, tuple) and len(old) == len(new):
+        for number, pair in enumerate(zip(old, new, strict=True)):
+            yield from _differences(*pair, f"{where}[{getattr(pair[0], 'id', number)}]")
+    else:
+        yield f"{where} is {old}, and a full pass gives {new}"
 
 
 def _contents(state: NodeDesiredState | None) -> object:

@@ -60,6 +60,7 @@ DEFAULT_SAMPLE = {
 # The rest of the sample: slow setups, and further combinations.
 LONG_SAMPLE = {
     "two-hosts/mounted/compact": DONE,
+    "two-hosts/host-down/replace": None,
     "one-host/healthy/maintain-head": REFUSED,
     "two-hosts/healthy/snapshot": DONE,
     "one-host/disk-missing/backup": DONE,
