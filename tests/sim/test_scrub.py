@@ -9,6 +9,7 @@ from tests.sim import runs
 from tests.sim.cluster import ALONE, POLICY, TUNING, SimCluster
 from tests.sim.fixtures.hosts import still_running
 from tests.sim.fixtures.legs import all_equal, data, flip, leg_of, scrub
+from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.volumes import legs_on, simulate
 from tests.sim.parity import parity_cluster
@@ -139,6 +140,23 @@ async def undecided(cluster: SimCluster) -> None:
     await cluster.attach()
     flip(cluster, 0, 0, 9000)
     assert "no majority" in (await scrub(cluster)).message
+
+
+@pytest.mark.parametrize("records", long_except(["kept", "lost"], "lost"))
+def test_copy_of_an_undecided_leg_has_no_vote(records: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await undecided(cluster)
+        await cluster.do(requests.SetCopies(volume="v", copies=3))
+        if records == "lost":
+            await lose(cluster)
+            await recover(cluster)
+        before = data(cluster)
+        assert "no majority" in (await scrub(cluster)).message
+        assert data(cluster) == before
+        assert await cluster.checker.write("h1", "v", 0)
+        assert (await scrub(cluster)).message == "no difference in 8.0 MiB"
+
+    simulate(body, lambda: SimCluster(1))
 
 
 def test_older_head_gets_no_scrub_that_it_would_decide_by_vote(monkeypatch) -> None:

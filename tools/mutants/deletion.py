@@ -73,4 +73,11 @@ MUTANTS = (
         ("reported is None or not segment.legs:", "reported is None:"),
         "data_survives[clone-and-delete-pool-unseen]",
     ),
+    mutant(
+        "deletion-by-a-copied-majority",
+        "a wrong leg and its copy outvote the right one",
+        "vastskyd/head/scrubber.py",
+        ("scrub.vote = not spec.undecided", "scrub.vote = True"),
+        "tests/sim/test_scrub.py::test_copy_of_an_undecided_leg_has_no_vote[lost]",
+    ),
 )

@@ -52,6 +52,7 @@ class _Scrub:
     scope: Scope
     rewrite_parity: bool
     keep: int | None = None
+    vote: bool = True
     task: asyncio.Task[None] | None = None
 
     def update(self, **what: object) -> None:
@@ -175,6 +176,7 @@ class Scrubber:
         status = ScrubStatus(order=spec.scrub, state=ScrubState.RUNNING)
         scrub = _Scrub(status, segment, scope, spec.rewrite_parity and segment.parity is not None)
         scrub.keep = next((n for n, leg in enumerate(segment.legs) if leg[0] == spec.keep), None)
+        scrub.vote = not spec.undecided
         scrub.task = asyncio.create_task(self._run(key, scrub), name=f"scrub {key[0]}")
         self._scrubs[key] = scrub
 
@@ -280,7 +282,7 @@ class Scrubber:
         copies = await asyncio.gather(
             *(self._md.read_leg(leg, GUARD_BYTES + offset, length) for _, leg in scrub.segment.legs)
         )
-        found = differences(copies, scrub.keep)
+        found = differences(copies, scrub.keep, vote=scrub.vote)
         return tuple(each for each in found if scrub.scope.has(offset + each.offset_bytes))
 
     async def _compare_held(self, scrub: _Scrub, offset: int, length: int) -> None:

@@ -214,6 +214,7 @@ def _recovery_metadata(
         layout=volume.layout_of(segment),
         segment_length_bytes=segment.length_bytes,
         initialised=segment.initialised,
+        undecided_bytes=segment.undecided_bytes,
         leg_state=leg.state,
         encryption=encryption,
         segments=_count(volume, segment),
@@ -313,6 +314,7 @@ def volume_spec(
             keep=next((each for each in segment.in_sync() if each in scrub.keep), None)
             if scrub and scrub.segment == segment.index
             else None,
+            undecided=scrub is not None and segment.undecided_bytes > 0,
             rewrite_parity=scrub is not None
             and scrub.rewrite_parity
             and segment.parity is not None,

@@ -340,6 +340,7 @@ class _Rebuilding:
             initialised=config.initialised,  # a head may have legs that have no array yet
             revision=revision,
             in_doubt=in_doubt,
+            undecided_bytes=config.undecided_bytes,
             layout=config.layout,
             map_bytes=config.map_bytes,
             parity=config.parity,

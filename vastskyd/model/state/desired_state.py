@@ -60,6 +60,7 @@ class RecoveryMetadata(SparseRecord):
         "segment_copies": 2,
         "volume_layout": 2,
         "sealed": 3,
+        "undecided_bytes": 4,
     }
 
     segment_length_bytes: int = 0
@@ -95,6 +96,7 @@ class RecoveryMetadata(SparseRecord):
     key_id: str = ""
     """The key of an encrypted volume."""
     unformatted: bool = False
+    undecided_bytes: int = 0
     parity: Parity | None = None
     segment_copies: int = 0
     """The segment's own number of copies; 0 if it uses the volume's."""
@@ -297,6 +299,7 @@ class SegmentSpec(SparseRecord):
         "copies": 2,
         "rewrite_parity": 2,
         "keep": 3,
+        "undecided": 4,
         "forced": 2,
         "cached": 2,
     }
@@ -326,7 +329,10 @@ class SegmentSpec(SparseRecord):
     rewrite_parity: bool = False
     """With `scrub`: recompute the parity of mismatched rows from their data."""
     keep: ExtentId | None = None
-    """With `scrub`: the leg from which to repair blocks that have no majority."""
+    """With `scrub`: the leg from which to repair all blocks that differ."""
+    undecided: bool = False
+    """With `scrub`: a majority proves nothing, because the legs have differed since an earlier
+    scrub, and one may have been copied from a wrong one."""
     cached: bool = False
     """Its legs may hold unflushed writes, or may have lost some: compare their bitmaps, and drop no
     leg without the manager."""
