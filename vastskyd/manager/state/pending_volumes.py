@@ -295,7 +295,10 @@ def _may_concern_volumes(old: Record | None, new: Record | None) -> bool:
 
 
 def _volumes_of(records: ClusterState, node: NodeId) -> Iterator[VolumeId]:
-    yield from sorted(records.indexes.attached_on.get(node, ()))
+    for volume in sorted(records.indexes.attached_on.get(node, ())):
+        pool = records.volumes[volume].pool
+        yield volume
+        yield from (each.clone for each in (pool.clones if pool else ()))  # they have a leg here
     yield from sorted(records.indexes.used_on.get(node, ()))
     for disk in records.disks_of(node):
         for extent in records.extents_on(disk.id):
