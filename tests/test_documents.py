@@ -1,4 +1,4 @@
-"""Everything that the manual refers to exists, and the README links to every page."""
+"""Everything that the manual refers to exists, and its index links to every page."""
 
 import re
 import tomllib
@@ -16,7 +16,7 @@ from vastskyd.model.protocol import peer_requests
 from vastskyd.store.etcd import members
 
 TOP = Path(__file__).resolve().parents[1]
-README = TOP / "README.md"
+INDEX = TOP / "docs/index.md"
 PAGES = sorted([*TOP.glob("*.md"), *(TOP / "docs").rglob("*.md")])
 UNITS = sorted((TOP / "units").iterdir())
 MANUALS = {page.name.removesuffix(".md") for page in (TOP / "docs/man").glob("*.md")}
@@ -66,7 +66,7 @@ def test_units_exist(page: Path) -> None:
 )
 def test_paths_exist(page: Path) -> None:
     """Checks relative paths in backticks, except the generated `build/`."""
-    text = re.sub(r"^```.*?^```", "", page.read_text(), flags=re.M | re.S)
+    text = re.sub(r"^ *```.*?^ *```", "", page.read_text(), flags=re.M | re.S)
     named = re.findall(
         r"`((?!build/)[\w.-][\w.*@-]*/(?:[\w./*@-]*(?:/|\.(?:py|md|rules)))?)`", text
     )
@@ -106,9 +106,17 @@ def test_settings_commands_and_variables_exist() -> None:
     assert not [variable for variable in variables if not re.search(rf"{variable}\b", known)]
 
 
-def test_readme_links_to_every_page() -> None:
-    named = {(README.parent / link.partition("#")[0]).resolve() for link in links(README)}
-    assert {page for page in PAGES if page.parent.name != "man"} - {README} <= named
+def test_index_lists_every_page_once() -> None:
+    listed = [INDEX, *(INDEX.parent / link for link in links(INDEX))]
+    assert sorted(listed) == [page for page in PAGES if page.parent != TOP]
+
+
+def test_each_known_issue_has_a_symptom_versions_and_a_remedy() -> None:
+    page = (TOP / "docs/reference/known-issues.md").read_text()
+    issues = re.split(r"^## ", page, flags=re.M)[1:]
+    assert issues
+    for issue in issues:
+        assert re.findall(r"^- \*\*(\w+):", issue, re.M) == ["Symptom", "Versions", "Remedy"], issue
 
 
 def test_man_pages_refer_to_each_other() -> None:

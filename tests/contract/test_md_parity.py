@@ -287,7 +287,7 @@ async def test_a_failover_during_a_superblock_write_needs_no_force(world: World)
 
 
 async def test_read_error_without_redundancy_ends_the_read(world: World) -> None:
-    """Linux 7 repeats the read, unless it has the fix that docs/guide/installation.md names."""
+    """Linux 7 repeats the read, unless it has the fix that the known issues name."""
     stack = await started(world)
     stale, own, _ = stack.legs
     await stack.drop(stale)

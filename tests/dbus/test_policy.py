@@ -77,9 +77,9 @@ def test_policy_defines_exactly_the_actions() -> None:
         assert said <= {"auth_admin", "auth_admin_keep"}, "nobody may without a password or a rule"
 
 
-def test_security_guide_names_every_method_of_every_action() -> None:
-    guide = (PROJECT / "docs/guide/security.md").read_text()
-    rows = re.findall(r"^\| `([a-z-]+)` \| (.+?) \|", guide, re.M)
+def test_reference_names_every_method_of_every_action() -> None:
+    page = (PROJECT / "docs/reference/security.md").read_text()
+    rows = re.findall(r"^\| `([a-z-]+)` \| (.+?) \|", page, re.M)
     expected: dict[str, set[str]] = {action: set() for action in Action}
     for method in (each for interface in INTERFACES for each in interface.methods if each.action):
         expected[method.action].add(method.name)

@@ -1,4 +1,5 @@
-"""Runs the commands in the guides' code blocks, in the simulator that its reference recommends."""
+"""Runs the commands in the guides' code blocks, in the simulator that its reference recommends,
+and compares their output."""
 
 import re
 import shlex
@@ -33,8 +34,7 @@ NAS = "backup target add nas /mnt/nas --generate-password"
 DROP = "volume detach data; volume delete data --yes"
 # What a page assumes, by the start of the first command that needs it.
 ASSUMED = {
-    "backups": {"": DATA, "backup schedule data --off": "volume delete restored --yes",
-                "backup restore data data": DROP, "backup restore data data --standby": DROP},
+    "backups": {"": DATA, "backup restore data data": DROP},
     "iscsi": {"": DATA},
     "mounting": {"": DATA},
     "objects": {"backup create": NAS},
@@ -45,19 +45,35 @@ ASSUMED = {
                "volume set": "snapshot create docs@monday"},
     "snapshots": {"": f"{DATA}; volume create golden 1G",
                   "volume attach": "snapshot create data@monday"},
-    "volumes": {"": "volume create old 1G", "volume create data 100G --label": DROP,
-                "volume create data 1T": DROP,
-                "volume set data --cache": "volume set data --layout raid1"},
+    "thin-provisioning": {"volume detach": "volume attach data"},
+    "volumes": {"": "volume create old 1G"},
 }  # fmt: skip
 
 
-def examples(page: Path) -> list[str]:
-    blocks = "".join(re.findall(r"^```.*?^```", page.read_text(), re.M | re.S))
-    found = re.findall(r"(?<![`\w])vastskyctl ([a-z][^#&|;<>)\n]*)", blocks)
-    return [each.strip() for each in found if not NOT_SIMULATED.search(each)]
+def examples(page: Path) -> list[tuple[str, list[str]]]:
+    """Returns each command with the output that the page shows, which needs a prompt."""
+    found: list[tuple[str, list[str]]] = []
+    for block in re.findall(r"^ *```.*?\n(.*?)^ *```", page.read_text(), re.M | re.S):
+        output = None
+        for line in block.splitlines():
+            prompt = re.match(r" *\w*# vastskyctl ", line)
+            if output is not None and not prompt:
+                output.append(line)
+                continue
+            commands = re.findall(r"(?<![`\w])vastskyctl ([a-z][^#&|;<>)]*)", line)
+            found += [(each.strip(), []) for each in commands]
+            output = found[-1][1] if prompt else None
+    return [each for each in found if not NOT_SIMULATED.search(each[0])]
 
 
-PAGES = [page for page in sorted(DOCS.glob("guide/*.md")) if examples(page)]
+def pattern_of(line: str) -> str:
+    """Names of hosts and disks, IDs, times and sizes vary, and have digits."""
+    words = (r".+" if re.search(r"\d|\.\.\.", word) else re.escape(word) for word in line.split())
+    return " +".join(words)
+
+
+# tests/backups/test_takeover.py runs the page that needs two clusters.
+PAGES = [p for p in sorted(DOCS.glob("guide/*.md")) if examples(p) and p.stem != "second-site"]
 
 
 @pytest.mark.long
@@ -68,7 +84,7 @@ def test_examples_succeed(page: Path) -> None:
     ((hosts, size),) = re.findall(r"--simulate --hosts (\S+) --disk-size (\S+)", reference)
     assumed, secret = dict(ASSUMED.get(page.stem, {})), "password"
     with open_session(20.0, shape=shape_of(hosts), disk_bytes=parse_size(size)) as session:
-        for example in examples(page):
+        for example, output in examples(page):
             session.host.do(lambda _: fast_forward(5.0))  # the time to type it
             before = [assumed.pop(start) for start in [*assumed] if example.startswith(start)]
             typed = example
@@ -78,5 +94,7 @@ def test_examples_succeed(page: Path) -> None:
                 done = runner().invoke(main, shlex.split(line), secret, session.environment)
                 assert done.exit_code == 0, f"{line}: {done.stderr}"
                 secret = done.stdout if line == "cluster key create" else secret
+            for line in output:
+                assert re.search(pattern_of(line), done.output), f"{example}: {done.output}"
         assert not session.host.do(lambda cluster: cluster.world.failures)
     assert not assumed

@@ -26,3 +26,9 @@ def test_tutorial_shows_real_output() -> None:
     assert stable_lines(with_output(without_output)) == stable_lines(page), (
         "update the page with: python -m tools.docgen.tutorial"
     )
+
+
+def test_readme_quotes_the_tutorial() -> None:
+    readme = (TUTORIAL.parents[1] / "README.md").read_text()
+    (excerpt,) = re.findall(r"^```console\n(.*?)^```", readme, re.M | re.S)
+    assert set(stable_lines(excerpt)) <= set(stable_lines(TUTORIAL.read_text()))

@@ -1,11 +1,11 @@
-"""Generates the upgrade guide's table of features from the capability table."""
+"""Generates the reference's table of features and releases from the capability table."""
 
 import re
 from pathlib import Path
 
 from vastskyd.model.state.capabilities import Capability, Row
 
-UPGRADE_PAGE = Path(__file__).resolve().parents[2] / "docs/guide/upgrading.md"
+RELEASES_PAGE = Path(__file__).resolve().parents[2] / "docs/reference/releases.md"
 _HEADER = "| Feature | Release | Hosts to upgrade first | Roles that need it once in use |\n"
 
 

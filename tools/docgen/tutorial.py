@@ -4,8 +4,10 @@
 blocks. The comment `<!-- wait until VOLUME is HEALTH -->` stands for the reader's waiting.
 """
 
+import asyncio
 import re
 import subprocess
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from vastskyd.model.api import requests, views
@@ -23,16 +25,22 @@ _TIMEOUT_S = 300
 # On a busy machine, the rebuild must not start before the degraded state has been shown.
 _CLOCK_SPEED = 0.25
 
-
-def with_output(page: str) -> str:
-    """Returns the page with the current output of each command. Raises if a command fails."""
-    with open_session(_CLOCK_SPEED) as session:
-        return _STEP.sub(lambda step: _perform(session, step), page)
+Sleep = Callable[[float], Awaitable[None]]
 
 
-def _perform(session: Session, step: re.Match[str]) -> str:
+def with_output(page: str, *, real_time: bool = False) -> str:
+    """Returns the page with the current output of each command. Raises if a command fails.
+
+    Only in `real_time` do the timestamps show how long the cluster has waited.
+    """
+    sleep = asyncio.sleep if real_time else fast_forward
+    with open_session(1.0 if real_time else _CLOCK_SPEED) as session:
+        return _STEP.sub(lambda step: _perform(session, step, sleep), page)
+
+
+def _perform(session: Session, step: re.Match[str], sleep: Sleep) -> str:
     if step["block"] is None:
-        session.host.do(lambda cluster: _wait_for(cluster, step["volume"], step["health"]))
+        session.host.do(lambda cluster: _wait_for(cluster, step["volume"], step["health"], sleep))
         return step[0]
     commands = re.findall(r"^\$ (.+)$", step["block"], re.M)
     transcript = "".join(f"$ {command}\n{_run(session, command)}" for command in commands)
@@ -50,7 +58,7 @@ def _run(session: Session, command: str) -> str:
     return done.stdout
 
 
-async def _wait_for(cluster: LiveCluster, volume: str, health: str) -> None:
+async def _wait_for(cluster: LiveCluster, volume: str, health: str, sleep: Sleep) -> None:
     """Also waits for the manager to notice hosts that lost or regained power."""
     for _ in range(_TIMEOUT_S):
         volumes = (await cluster.ask(requests.ListVolumes(), views.VolumeList)).volumes
@@ -59,9 +67,9 @@ async def _wait_for(cluster: LiveCluster, volume: str, health: str) -> None:
             (node.state == "online") == cluster.world.hosts[node.id].powered for node in nodes
         ):
             return
-        await fast_forward(1.0)
+        await sleep(1.0)
     raise TimeoutError(f"volume {volume} did not become {health}")
 
 
 if __name__ == "__main__":
-    TUTORIAL.write_text(with_output(TUTORIAL.read_text()))
+    TUTORIAL.write_text(with_output(TUTORIAL.read_text(), real_time=True))

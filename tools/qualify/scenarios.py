@@ -1,12 +1,9 @@
 """The guest tests of every release run. Paths are relative to tests/cluster/."""
 
 FEATURES = {
-    "Synchronous replication": ["../smoke/test_smoke_lab.py"],
-    "RAID 5 and RAID 6": [
+    "Synchronous replication": [
+        "../smoke/test_smoke_lab.py",
         "apart/test_parity_lab.py::test_head_with_a_leg_and_a_journal_copy_loses_power",
-    ],
-    "Shared volumes": [
-        "apart/test_shared_volumes_lab.py::test_two_hosts_write_while_the_head_moves_and_is_killed",
     ],
     "Online growth, snapshots, clones and thin provisioning": [
         "test_matrix_change_lab.py::test_head_power_cut_during_snapshot",
@@ -14,31 +11,32 @@ FEATURES = {
         "test_matrix_change_lab.py::test_head_power_cut_during_clone",
         "apart/test_site_lab.py",
     ],
-    "virtual machines": ["apart/test_libvirt_lab.py"],
-    "Kubernetes and Nomad": ["apart/test_csi_lab.py"],
-    "Encryption at rest": ["apart/test_site_lab.py"],
-    "backups": ["apart/test_site_lab.py", "alone/test_standby_lab.py"],
-    "TLS by default; NBD, iSCSI or NVMe/TCP between hosts; iSCSI export": [
+    "Shared volumes": [
+        "apart/test_shared_volumes_lab.py::test_two_hosts_write_while_the_head_moves_and_is_killed",
+        "apart/test_libvirt_lab.py",
+        "apart/test_csi_lab.py",
+    ],
+    "TLS by default": [
         "../smoke/test_smoke_lab.py",
         "test_transports_lab.py::test_volumes_outlast_the_loss_of_a_storage_host",
-        "test_serve_lab.py::test_no_acknowledged_write_is_lost_with_snapshots_and_a_power_cut",
+        "apart/test_site_lab.py",
     ],
+    "backups": ["apart/test_site_lab.py", "alone/test_standby_lab.py"],
     "NFS and SMB shares": [
         "test_shares_lab.py::test_writes_and_locks_survive_a_power_cut_and_the_way_back",
-    ],
-    "S3 object stores": [
         "apart/test_objects_lab.py::test_one_command_gives_a_store_with_tls",
         "apart/test_objects_lab.py::test_a_second_set_is_used_without_a_restart",
         "apart/test_objects_lab.py::test_a_sets_head_loses_power",
         "apart/test_objects_lab.py::test_the_head_of_the_index_loses_power",
+        "test_serve_lab.py::test_no_acknowledged_write_is_lost_with_snapshots_and_a_power_cut",
     ],
-    "Disk classes, rebalancing and local copies": ["alone/test_placement_lab.py"],
-    "Scrubbing, SMART monitoring and automatic evacuation": [
+    "Scrubbing, SMART monitoring, disk classes and rebalancing": [
         "test_scrub_lab.py::test_of_three_copies_the_majority_is_right",
         "alone/test_failing_disks_lab.py",
+        "alone/test_placement_lab.py",
     ],
-    "A command line with JSON output, a D-Bus API, a Cockpit page and Prometheus metrics": [
-        "test_cockpit_lab.py::test_all_interfaces_report_a_lost_host",
+    "A command line with JSON output, a D-Bus API, a web console and Prometheus metrics": [
+        "test_cockpit_lab.py::test_all_interfaces_report_a_lost_host"
     ],
 }
 """For each line of the README's feature list: scenarios with a fault and a verifying writer."""
