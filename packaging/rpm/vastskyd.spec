@@ -9,6 +9,7 @@ BuildArch:      noarch
 
 BuildRequires:  gettext
 BuildRequires:  go-md2man
+BuildRequires:  mkdocs >= 1.4
 BuildRequires:  python3-devel
 BuildRequires:  systemd-rpm-macros
 
@@ -140,7 +141,7 @@ Vastsky turns the disks of ordinary servers into logical volumes, mirrored over
 several storage servers and rebuilt automatically after a failure.
 
 This package contains the tutorial, the administration guides, the reference
-and the description of the internals.
+and the description of the internals, as Markdown and as searchable HTML.
 
 %package -n cockpit-vastsky
 Summary:        Cluster block storage: Cockpit module
@@ -172,8 +173,9 @@ ZSH_COMPLETIONS=%{zsh_completions_dir} sh packaging/install-system-files %{build
 %find_lang vastskyd
 # The same directories as in tmpfiles.d.
 install -d -m 755 %{buildroot}%{_rundir}/vastsky/export
-install -D -m 644 -p -t %{buildroot}%{_docdir}/%{name} CONTRIBUTING.md README.md docs/tutorial.md
+install -D -m 644 -p -t %{buildroot}%{_docdir}/%{name} CONTRIBUTING.md README.md docs/*.md
 cp -pr docs/guide docs/images docs/internals docs/reference %{buildroot}%{_docdir}/%{name}
+sh packaging/manual/install %{buildroot}%{_docdir}/%{name}
 # Prometheus configurations name these paths of release 0.3.0.
 install -d %{buildroot}%{_docdir}/%{name}/metrics
 ln -s ../reference/metrics/alerts.yaml ../reference/metrics/dashboard.json %{buildroot}%{_docdir}/%{name}/metrics

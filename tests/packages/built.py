@@ -109,11 +109,12 @@ def documents_named() -> dict[str, str]:
 
 def installed(package: Package) -> frozenset[str]:
     """The files that both kinds of package have, by Debian's names. Each distribution has its own
-    ways to compress, to compile, to record what was installed, and to name licences."""
+    ways to compress, to compile, to record what was installed, to register documents, and to name
+    licences."""
     return frozenset(
         _by_debian_name(file)
         for file in package.files
-        if not file.startswith(("/usr/share/doc/", "/usr/share/licenses/"))
+        if not file.startswith(("/usr/share/doc/", "/usr/share/doc-base/", "/usr/share/licenses/"))
         and "/__pycache__/" not in file
         and ".dist-info/" not in file
     )

@@ -64,6 +64,9 @@ def test_files_match_the_debian_packages(
         assert installed(package) == installed(debians[name]), name
     for name in ("vastsky-client", "vastskyd-doc"):
         assert documents(ours[name]) == documents(debians[name])
+    site = {file for file in debians["vastskyd-doc"].files if "/html/" in file}
+    assert site
+    assert site <= ours["vastskyd-doc"].files
 
 
 def test_configuration_is_marked_noreplace(

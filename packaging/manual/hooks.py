@@ -1,0 +1,62 @@
+"""Adapts the manual to MkDocs, and writes a search index that works without a web server."""
+
+import html
+import json
+import re
+import textwrap
+from pathlib import Path
+from typing import Any
+
+_FENCE = re.compile(r"^(```.*?^```\n)", re.M | re.S)
+_NESTED_FENCE = re.compile(r"^   ```\w*\n(.*?)^   ```\n|^   (?=\S)|^     (?=\S)", re.M | re.S)
+_HEADING = re.compile(r'<h\d id="(.+?)">(.*?)<a class="headerlink".*?</h\d>', re.S)
+
+_sections: list[tuple[str, str, str]] = []
+
+
+def on_config(config: Any) -> None:
+    index = Path(config["docs_dir"], "index.md").read_text()
+    chapters = re.findall(r"^## (.+)\n\n((?:- .+\n)+)", index, re.M)
+    config["nav"] = [
+        "index.md",
+        *(
+            {chapter: [{title: path} for title, path in re.findall(r"\[(.+)\]\((.+)\)", pages)]}
+            for chapter, pages in chapters
+        ),
+    ]
+    _sections.clear()
+
+
+def on_page_markdown(markdown: str, **_: Any) -> str:
+    parts = _FENCE.split(markdown)
+    for number in range(0, len(parts), 2):
+        parts[number] = _NESTED_FENCE.sub(_indent_list_item, parts[number])
+        if markdown.startswith("% "):  # a man page, whose sections are top-level headings
+            parts[number] = re.sub(r"^(?=#{1,2} )", "#", parts[number], flags=re.M)
+    return re.sub(r"\A% (\S+).*", r"# \1", "".join(parts))
+
+
+def _indent_list_item(found: re.Match[str]) -> str:
+    """Python-Markdown needs four spaces in a list item, and has no fenced code there."""
+    if found[1] is None:
+        return f" {found[0]}"
+    return textwrap.indent(found[1], " " * 5)
+
+
+def on_page_content(content: str, page: Any, **_: Any) -> None:
+    parts = _HEADING.split(content)[1:]
+    for anchor, heading, body in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
+        title = page.title if heading == parts[1] else f"{page.title}: {_text(heading)}"
+        _sections.append((f"{page.url}#{anchor}", title, _text(body)))
+
+
+def _text(markup: str) -> str:
+    return " ".join(html.unescape(re.sub(r"<.+?>", "", markup)).split())
+
+
+def on_post_build(config: Any) -> None:
+    rows = ",\n".join(map(json.dumps, _sections))
+    site = Path(config["site_dir"])
+    (site / "sections.js").write_text(f"const SECTIONS = [\n{rows}\n];\n")
+    for sitemap in site.glob("sitemap.xml*"):  # empty, because the site has no URL
+        sitemap.unlink()
