@@ -12,8 +12,8 @@ from vastskyd.cli.main import main
 
 PROGRAM = "from vastskyd.cli.main import main; main(prog_name='vastskyctl')"
 WITHOUT_JSON = {("top",)}
-# Example values for placeholders that are not plain words.
-FILLED_IN = {"SIZE": "1G", "TIME": "1h"}
+# Example values for placeholders that are not plain words, and for files that must exist.
+FILLED_IN = {"SIZE": "1G", "TIME": "1h", "/etc/vastsky/notify": "/bin/true"}
 TYPED_VALUES = {
     "--layout": "raid5",
     "--legs": "3",

@@ -26,6 +26,7 @@ STAND_INS = {
     r"@\d{8}-\d{6}| --fs\b": "",
     r"\$host": "host3",
     r"\$n": "1",
+    r"/etc/vastsky/notify": "/bin/true",
     r"^backup target add .*": r"\g<0> --generate-password --if-not-exists",
     r"^(\w+ (delete|rollback|failover) .*)": r"\1 --yes",
 }
