@@ -71,7 +71,8 @@ def made() -> Iterator[tuple[str, str]]:
     """Yields the kinds and severities in the calls that make problems."""
     manager = TOP / "vastskyd/manager"
     views = (str(each.relative_to(manager)) for each in manager.glob("features/*/views.py"))
-    for name in (*views, "derived/problems.py", "record_store.py", "recovery_mode.py"):
+    derived = ("derived/problems.py", "derived/stalls.py")
+    for name in (*views, *derived, "record_store.py", "recovery_mode.py"):
         for node in ast.walk(ast.parse((manager / name).read_text())):
             match node:
                 case ast.Call(

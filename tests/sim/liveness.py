@@ -65,6 +65,7 @@ _DEVICE_CHANGES = frozenset(
     for call in calls.split()
 )
 _WIPING = {"disks.wipe": 1, "disks.wipe.done": -1}
+_ALLOCATING = "allocating segment"
 _SCHEDULED = (JobKind.BACKUP, JobKind.RESTORE, JobKind.VERIFY, JobKind.PRUNE, JobKind.SCRUB)
 
 _watches: list["_Watch"] = []
@@ -171,6 +172,10 @@ class _Watch:
     ) -> None:
         self._changed_s = now_s = self._loop.time()
         self._devices.clear()
+        if any(what.startswith(_ALLOCATING) for what, _ in started):
+            # Each move of a leg needs its own attachment and events. Allocations count the moves.
+            counts = self._starts.items()
+            self._starts = Counter({what: n for what, n in counts if what.startswith(_ALLOCATING)})
         for what, is_scheduled in sorted(started):
             if is_scheduled and now_s - self._scheduled_s.get(what, -math.inf) >= SCHEDULE_MIN_S:
                 self._scheduled_s[what] = now_s
@@ -238,7 +243,7 @@ def _started(old: ClusterState, record: object) -> Iterator[_Start]:
             where = f", segment {record.segment}" if record.extent else ""
             yield f"the job `{record.kind} {record.about}`{where}", record.kind in _SCHEDULED
         case Extent() if record.id not in old.extents:
-            yield f"allocating segment {record.segment} of volume {record.volume}", False
+            yield f"{_ALLOCATING} {record.segment} of volume {record.volume}", False
         case Event():
             yield f"the event {record.kind}: {record.message}", False
         case Volume() if before := old.volumes.get(record.id):
