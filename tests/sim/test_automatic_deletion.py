@@ -19,7 +19,7 @@ from tests.sim.fixtures.snapshots import HEAD, fail_steps, make, take
 from tests.sim.fixtures.volumes import SMALL, simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState
-from vastskyd.model.errors import BusyError
+from vastskyd.model.errors import BusyError, NotFoundError
 from vastskyd.model.units import MIB
 
 STORES = ("s1", "s2", "s3", "s4", "s5")
@@ -243,7 +243,10 @@ def run(operation: Operation, disturb: Callable[[SimCluster, Operation], Awaitab
         await asyncio.sleep(RECORDED_S)
         old = cluster.state_of("v").id
         await disturb(cluster, operation)
-        await assert_kept(cluster, old, operation.keeps)
+        try:
+            await assert_kept(cluster, old, operation.keeps)
+        except NotFoundError as error:
+            raise AssertionError(f"data was deleted: {error.message}") from None
 
     simulate(body, five_stores)
 
