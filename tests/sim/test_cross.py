@@ -87,6 +87,7 @@ LONG_SAMPLE = {
     "two-hosts-encrypted-16t/healthy/grow": DONE,
     "three-hosts-raid5/host-down/maintain-peer": WAITS,
     "four-hosts-raid5-thin/widening/widen": DONE,
+    "four-hosts-raid5-thin/changing-transport/widen": None,
     "four-hosts-raid5-16t/healthy/narrow": DONE,
     "six-hosts-raid6/healthy/maintain-peer": DONE,
     "six-hosts-raid6/widening/maintain-peer": DONE,

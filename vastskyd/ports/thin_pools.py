@@ -111,7 +111,8 @@ class ThinPools(Protocol):
         """Returns the pool's state. Raises NotFoundError if there is no such pool.
 
         A commit locks the metadata, and may block on a leg. After `wait_s`, this returns the last
-        known state, or raises LateError if there is none."""
+        known state, or raises LateError if there is none. A change of the pool discards that state,
+        or the caller would repeat the change in a busy loop."""
 
     async def usage(self, name: PoolName, volume: str) -> PoolUsage | None:
         """Returns the usage. `volume` is the device-mapper name of the volume's device. Returns

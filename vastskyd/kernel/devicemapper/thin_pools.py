@@ -108,6 +108,7 @@ class LinuxThinPools:
 
     async def ensure_pool(self, name: PoolName, table: PoolTable, *, new: bool) -> None:
         await self._dm.change(name.dm_name(), "set up", partial(_ensure_pool, name, table, new=new))
+        self._last.pop(name, None)
 
     async def pool_status(self, name: PoolName, wait_s: float = STATUS_WAIT_S) -> PoolStatus:
         with contextlib.suppress(LateError):
@@ -158,6 +159,7 @@ class LinuxThinPools:
         if created_s := await self._dm.change(lane, "change the pool of", act, STEP_TIMEOUT_S):
             times = (*self._times.get(name, ()), (step.number, created_s))
             self._times[name] = times[-SNAPSHOT_TIMES_MAX:]
+        self._last.pop(name, None)
 
     async def _freeze(self, name: PoolName, step: PoolStep, volume: str) -> Process | None:
         """Freezes the volume's file system after a sync, which keeps the freeze short. Without

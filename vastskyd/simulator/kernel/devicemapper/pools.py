@@ -146,6 +146,7 @@ class FakeThinPools(FakeDm):
             if sizes != (pool.metadata.size, pool.metadata.size_bytes):
                 await self._call(name, "extend", pool.reload(_low(pool.space.size_bytes)))
                 self._present(name.dm_name()).size_bytes = pool.space.size_bytes
+            self._last.pop(name, None)
 
     async def pool_status(self, name: PoolName, wait_s: float = STATUS_WAIT_S) -> PoolStatus:
         async with self._door.step("pools.pool_status"):
@@ -192,6 +193,7 @@ class FakeThinPools(FakeDm):
             if device is not None and device.suspended:
                 device.resume()
             if pool.metadata.step >= step.number:
+                self._last.pop(name, None)
                 return
             if step.kind is StepKind.SNAPSHOT:
                 await self._snapshot(name, step, device)
